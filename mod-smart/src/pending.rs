@@ -196,6 +196,11 @@ impl Pending {
         eldest.filter_map(|(_, digest)| Some((self.bodies.get(digest)?.request.value().id, *digest))).collect()
     }
 
+    /// Was something promised that cannot be ordered for its client, and does not wait under another number yet?
+    pub(crate) fn has_promises_to_renew(&self) -> bool {
+        !self.promised.is_empty()
+    }
+
     /// Of each client in turn what it asked for first, at most so many. What the leader lacks stays at the front of its client's
     /// queue while the rest is ordered.
     pub(crate) fn foremost(&self, count_max: usize) -> Vec<(RequestId, Digest)> {

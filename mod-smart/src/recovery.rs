@@ -370,7 +370,7 @@ mod tests {
             let mut replica = read(records).0;
             assert_eq!(replica.take_orphans(9), std::slice::from_ref(&promised));
             assert_eq!(replica.take_orphans(9), [], "once");
-            assert!(replica.pending.is_empty());
+            assert!(replica.pending.is_empty() && replica.pending.has_promises_to_renew());
         }
     }
 

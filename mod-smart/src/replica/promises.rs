@@ -51,7 +51,8 @@ struct Regaining {
 
 #[derive(Debug)]
 struct Lacking {
-    id: RequestId,
+    /// What its holders call it. Nothing proves a name before the body is here, so no single one may strike it off.
+    ids: BTreeSet<RequestId>,
     holders: Voters,
     /// The holder that was asked last.
     asked: ReplicaId,
@@ -80,8 +81,9 @@ impl Regaining {
             *noted += 1;
             let lacking = self.lacking.entry(digest).or_insert_with(|| {
                 unasked.push(digest);
-                Lacking { id, holders: Voters::NONE, asked: sender }
+                Lacking { ids: BTreeSet::new(), holders: Voters::NONE, asked: sender }
             });
+            lacking.ids.insert(id);
             lacking.holders.insert(sender);
         }
         unasked
@@ -148,6 +150,10 @@ impl Replica {
 
     /// Tells a silent replica what waits here, even if that is nothing: it waits for the answer.
     pub(super) fn offer_promised(&mut self, now: Time, to: ReplicaId, actions: &mut Vec<Action>) {
+        // What was promised in a session that has ended can be offered only once it waits under our own name. The other asks again.
+        if self.ended_at.is_some() || self.pending.has_promises_to_renew() {
+            return;
+        }
         let peer = self.peers.entry(to).or_default();
         if peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
             let foremost = self.pending.foremost(BATCH_REQUESTS_MAX);
@@ -189,7 +195,7 @@ impl Replica {
     pub(super) fn fetch_promised(&mut self, actions: &mut Vec<Action>) {
         let Some(regaining) = self.promises.regaining() else { return };
         let mut lacking = std::mem::take(&mut regaining.lacking);
-        lacking.retain(|digest, lacking| self.is_lacking(lacking.id, *digest));
+        lacking.retain(|digest, lacking| lacking.ids.iter().any(|id| self.is_lacking(*id, *digest)));
         for Lacking { holders, asked, .. } in lacking.values_mut() {
             let next = holders.iter().find(|holder| *holder > *asked);
             *asked = next.or_else(|| holders.iter().next()).unwrap_or(*asked);
@@ -231,3 +237,44 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
 
 /// So many offers of one replica are kept while its answer does not come.
 const OFFERS_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{Client, FrontendId, GroupId, InstanceId, Sequence, SessionId};
+    use crate::{Limits, View};
+
+    fn replica() -> Replica {
+        Replica::new(ReplicaId(0), View::flat(GroupId([0; 32]), 4).expect("four replicas"), Limits::default())
+    }
+
+    #[test]
+    fn a_false_id_for_an_offered_request_does_not_strike_it_off() {
+        let id = |name| RequestId {
+            client: Client::Frontend(FrontendId([name; 32])),
+            session: SessionId(9),
+            sequence: Sequence(1),
+        };
+        let (mut replica, mut actions, digest) = (replica(), Vec::new(), Digest::of_batch(&[]));
+        assert!(!replica.holds_what_it_promised(Time(0), false, &mut actions));
+        for (sender, name) in [(1, 7), (2, 8), (3, 8)] {
+            replica.on_offer(ReplicaId(sender), &[(id(name), digest)], &mut actions);
+            replica.promises.note_answer(ReplicaId(sender));
+        }
+        for (name, is_whole) in [(7, false), (8, true)] {
+            assert!(replica.sessions.order(id(name), InstanceId(1)));
+            replica.fetch_promised(&mut actions);
+            assert_eq!(replica.holds_what_it_promised(Time(1), false, &mut actions), is_whole);
+        }
+    }
+
+    #[test]
+    fn nothing_is_offered_until_the_requests_of_ended_sessions_are_looked_after() {
+        let (mut replica, mut actions) = (replica(), Vec::new());
+        for (ended_at, offers) in [(Some(Time(0)), 0), (None, 1)] {
+            replica.ended_at = ended_at;
+            replica.offer_promised(Time(1), ReplicaId(1), &mut actions);
+            assert_eq!(actions.len(), offers);
+        }
+    }
+}

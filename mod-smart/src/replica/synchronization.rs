@@ -419,10 +419,10 @@ impl Replica {
         let (current, synced) = (self.regencies.current, self.regencies.is_synced());
         let is_behind = status.regency < current || (status.regency == current && !status.is_synced);
         // A leader that lost its disk may have one from another hand, and nobody is to take that for its own.
-        let may_be_anothers = self.is_silent() && self.leader() == self.me;
+        let may_be_anothers = |regency| self.view.leader(regency) == self.me && (self.is_silent() || !synced);
         if is_behind
-            && !may_be_anothers
             && let Some(sync) = self.regencies.sync.clone()
+            && !may_be_anothers(sync.regency)
             && (sync.regency > status.regency || (sync.regency == status.regency && !status.is_synced))
         {
             send(sender, Message::Sync(sync), actions);
@@ -449,3 +449,23 @@ impl Replica {
 
 /// A replica asks in vain for a regency for so many of the longest timeouts.
 const TIMEOUTS_ASKING: u32 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{GroupId, Limits, View};
+
+    #[test]
+    fn a_leader_shows_the_sync_of_its_regency_only_while_it_is_in_it() {
+        for (me, current, is_shown) in [(1, 1, true), (1, 2, false), (3, 2, true)] {
+            let view = View::flat(GroupId([0; 32]), 4).expect("four replicas");
+            let (mut replica, mut actions) = (Replica::new(ReplicaId(me), view, Limits::default()), Vec::new());
+            let behind = replica.status();
+            replica.regencies.sync = Some(Sync { regency: Regency(1), collects: Vec::new() });
+            replica.regencies.current = Regency(current);
+            replica.repair_regency(ReplicaId(0), behind, &mut actions);
+            let is_sync = |action: &Action| matches!(action, Action::Send(_, Message::Sync(_)));
+            assert_eq!(actions.iter().any(is_sync), is_shown, "replica {me} in regency {current}");
+        }
+    }
+}
