@@ -1,5 +1,5 @@
 //! *Attack.* Asks for the same again and again, as fast as its line carries it: bodies that it has, batches, decisions from each
-//! instance on, chunks of states, and what it says that it missed. A question is some bytes long, an answer may be megabytes.
+//! instance on, chunks of states, what waits, and what it says that it missed. A question is some bytes long, an answer may be megabytes.
 //!
 //! *Answer.* What a replica gives away has budgets, for each other one and fetch interval (`mod_smart::limits`). The checker
 //! *amplification* looks at what is sent in the end, whether there is a budget for it or not.
@@ -46,7 +46,7 @@ impl Actor for Asker {
     fn on_tick(&mut self, hand: &mut Hand<'_>) {
         let Some(standing) = self.standing.filter(|_| hand.random.u8(..4) == 0) else { return };
         let Some(to) = forge::somebody(hand) else { return };
-        let kind = hand.random.u8(..5);
+        let kind = hand.random.u8(..6);
         for at in 0..AT_ONCE {
             let question = match (kind, &self.proposed) {
                 (0, _) => {
@@ -59,6 +59,7 @@ impl Actor for Asker {
                     let regency = Regency(standing.regency.0.saturating_sub(at % 2));
                     Message::Status(Status { regency, is_synced: false, is_proposed: false, ..standing })
                 }
+                (4, _) => Message::Probe(at),
                 // Each question looks as if the answer to the one before had come.
                 _ => Message::FetchDecisions(InstanceId((standing.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
             };

@@ -4,6 +4,8 @@
 //! For bodies, batches, chunks and a SYNC the rate is what the budgets of `mod_smart::limits` come to, whatever is asked. They are
 //! made for the sizes of the product, far above what a simulated world holds. All else that is said in a group has a rate of its
 //! own, for worlds of this size.
+//!
+//! Processor time is counted in the same way. Virtual time knows of none, so each message is given a price.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +27,10 @@ struct Span {
     logs: usize,
     said: usize,
     heard: usize,
+    /// Probes that no offer has followed yet.
+    probes: usize,
+    work: Duration,
+    work_of_peer: Duration,
 }
 
 impl Amplification {
@@ -45,7 +51,10 @@ impl Checker for Amplification {
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         match seen {
             Observation::Heard(me, message) => {
-                self.span(scene.now, *me, message.sender()).heard += message.bytes().len();
+                let span = self.span(scene.now, *me, message.sender());
+                span.heard += message.bytes().len();
+                span.probes += usize::from(matches!(message.value(), Message::Probe(_)));
+                span.work_of_peer += price(message.value(), message.bytes().len());
             }
             Observation::Transmitted(me, peer, message, bytes) => {
                 let span = self.span(scene.now, *me, *peer);
@@ -53,10 +62,20 @@ impl Checker for Amplification {
                     Message::Bodies(_) | Message::Batch(..) | Message::Chunk(..) | Message::Sync(_) => {
                         span.given += bytes
                     }
+                    Message::Offer(_) if span.probes > 0 => {
+                        span.probes -= 1;
+                        span.given += bytes;
+                    }
                     Message::Decisions(_) => span.logs += bytes,
                     _ => span.said += bytes,
                 }
-                let Span { given, logs, said, heard, .. } = *span;
+                span.work += price(message, *bytes);
+                let Span { given, logs, said, heard, work, work_of_peer, .. } = *span;
+                if work > WORK_MAX + work_of_peer * MULTIPLE as u32 {
+                    return Err(format!(
+                        "replica {me} works {work:?} in a second for replica {peer}, which spent {work_of_peer:?}"
+                    ));
+                }
                 if given > GIVEN_MAX || logs > LOGS_MAX || said > SAID_MAX + MULTIPLE * heard {
                     return Err(format!(
                         "replica {me} gives {given} bytes to replica {peer}, {logs} of its log, and says {said} more within a second, \
@@ -69,6 +88,15 @@ impl Checker for Amplification {
         Ok(())
     }
 }
+
+/// Roughly what it costs a node to send a message: framing, a signature if it has one, and a nanosecond for each byte.
+fn price(message: &Message, bytes: usize) -> Duration {
+    let is_signed = matches!(message, Message::Vote(_) | Message::StopData(_) | Message::Checkpoint(_));
+    Duration::from_micros(if is_signed { 12 } else { 3 }) + Duration::from_nanos(bytes as u64)
+}
+
+/// A twentieth of a processor for each peer.
+const WORK_MAX: Duration = Duration::from_millis(50);
 
 const SPAN: Duration = Duration::from_secs(1);
 
