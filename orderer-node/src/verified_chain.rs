@@ -98,6 +98,14 @@ impl VerifiedChain {
         Ok(VerifiedBlock { number, hash, encoded: block.encode_to_vec().into(), slot0, config })
     }
 
+    /// Is this the next block of another history: signed as the configuration demands, behind another block than ours?
+    pub(crate) fn is_contradicted_by(&self, block: &Block) -> bool {
+        let (Some(rules), Some(ours), Some(header)) = (&self.rules, self.previous_hash, &block.header) else {
+            return false;
+        };
+        header.previous_hash != ours[..] && rules.verifier.verify_block(block, self.next, None).is_ok()
+    }
+
     /// Goes on after a block that has been stored.
     pub(crate) fn advance(&mut self, block: VerifiedBlock) {
         self.next = block.number + 1;

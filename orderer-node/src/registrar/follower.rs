@@ -62,6 +62,8 @@ enum PullEnd {
     Ended,
     #[error("block {number}: {why}")]
     Refused { number: u64, why: String },
+    #[error("block {0} is signed by the consenters and does not follow the one that is here")]
+    Contradicted(u64),
     #[error("the ledger: {0}")]
     Ledger(#[from] LedgerError),
     #[error("this node is stopping")]
@@ -74,13 +76,14 @@ impl Follower {
     /// Follows until there is nothing more to follow.
     ///
     /// # Errors
-    /// The ledger cannot be read or written.
+    /// The ledger cannot be read or written, or holds another history than the orderers.
     pub(super) async fn run(self) -> anyhow::Result<Outcome> {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
         let channel = self.join.config.channel_id().clone();
         let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
         // Who gave a block that does not fit, and who the newest one that is here.
         let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
+        let mut contradicting = BTreeSet::new();
         for turn in self.attempt.. {
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
@@ -92,6 +95,7 @@ impl Follower {
             let before = position.next();
             let pulled = self.pull(endpoint, &mut position).await;
             if position.next() > before {
+                contradicting.clear();
                 newest_from = Some(endpoint.name().to_owned());
             }
             match pulled {
@@ -104,6 +108,13 @@ impl Follower {
                         if unfitting.len() > self.faults() {
                             let source = newest_from.unwrap_or_else(|| "an earlier source".to_owned());
                             return Ok(Outcome::OtherChain { source });
+                        }
+                    }
+                    if matches!(end, PullEnd::Contradicted(_)) {
+                        // Every source has had its turn when one comes for the second time, and none went on with our chain.
+                        let is_again = !contradicting.insert(endpoint.name().to_owned());
+                        if is_again && contradicting.len() > self.faults() {
+                            anyhow::bail!("{end}: remove the channel here and join it again");
                         }
                     }
                     failures += 1;
@@ -153,6 +164,9 @@ impl Follower {
     /// Verifies the next block and stores it.
     async fn take(&self, block: Block, position: &mut VerifiedChain) -> Result<(), PullEnd> {
         let (number, channel) = (position.next(), self.join.config.channel_id());
+        if number > self.join.number && position.is_contradicted_by(&block) {
+            return Err(PullEnd::Contradicted(number));
+        }
         let verified = position.verify(channel, &block).map_err(|why| PullEnd::Refused { number, why })?;
         if number == self.join.number && verified.hash() != self.join.header_hash {
             return Err(PullEnd::OtherChain);

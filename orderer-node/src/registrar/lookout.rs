@@ -65,8 +65,8 @@ pub(super) async fn look_out(inner: Weak<Inner>, id: ChannelId, group: GroupId, 
 impl Inner {
     /// Does any orderer prove that the channel has other consenters now? Then that is noted.
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
-        // Whoever takes a chain over asks the others for later blocks as it is.
-        if is_asking(self.store.marked(id)?) {
+        // Whoever takes a chain over gets later blocks from its group, if that is there.
+        if is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum()) {
             return Ok(false);
         }
         let (ledger, collects) = (Arc::clone(&channel.ledger), self.hosting.collects());
@@ -122,6 +122,7 @@ impl Inner {
         let changing = Entry::Changing { relation: ConsensusRelation::Follower, height: left.ledger.height() };
         let entry = self.entries().insert(id.clone(), changing);
         self.leave(id, entry).await;
+        self.end_asking(id)?;
         let prepared = self.prepare(join, 0, Arc::clone(&left.ledger))?;
         self.go_on(prepared, Arrival::Here, None).await
     }

@@ -94,6 +94,14 @@ impl Inner {
         Ok(genesis)
     }
 
+    /// Notes that the channel has gone on behind what was taken over.
+    pub(super) fn end_asking(&self, id: &ChannelId) -> anyhow::Result<()> {
+        if let Some(Mark::Asking(tip)) = self.store.marked(id)? {
+            self.store.mark(id, Mark::Open(tip))?;
+        }
+        Ok(())
+    }
+
     /// Notes that nothing is to be made any more of what an orderer of Fabric left of a channel.
     pub(super) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
         if self.store.marked(id)?.is_some() {
@@ -200,10 +208,7 @@ impl Asking {
 
     async fn is_open(&self, inner: &Inner) -> anyhow::Result<()> {
         let _change = inner.change.lock().await;
-        match inner.store.marked(&self.id)? {
-            Some(Mark::Asking(tip)) => Ok(inner.store.mark(&self.id, Mark::Open(tip))?),
-            _ => Ok(()),
-        }
+        inner.end_asking(&self.id)
     }
 }
 
