@@ -16,6 +16,12 @@ impl CryptoFolder {
         Self(path.to_owned())
     }
 
+    /// Where it is.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
     /// Of an orderer, counted from 1: `msp` and `tls` are in it.
     #[must_use]
     pub fn orderer(&self, id: u32) -> PathBuf {

@@ -152,12 +152,13 @@ pub fn genesis_block(profile: &GenesisProfile) -> anyhow::Result<Bytes> {
 fn consenter(keys: &CryptoFolder, id: u32, port: u16) -> anyhow::Result<ConsenterProfile> {
     let folder = keys.orderer(id);
     let tls = read(&folder.join("tls/server.crt"))?;
+    let identity = fs::read_dir(folder.join("msp/signcerts"))?.next().context("no certificate in signcerts")??;
     Ok(ConsenterProfile {
         id,
         host: "127.0.0.1".to_owned(),
         port,
         msp_id: ORDERER_MSP_ID.to_owned(),
-        identity_pem: read(&folder.join(format!("msp/signcerts/o{id}.{ORDERER_DOMAIN}-cert.pem")))?,
+        identity_pem: read(&identity.path())?,
         client_tls_cert_pem: tls.clone(),
         server_tls_cert_pem: tls,
     })

@@ -31,8 +31,16 @@ impl StandaloneFrontend {
     /// # Errors
     /// It cannot be started.
     pub fn start(site: &Site) -> anyhow::Result<Self> {
+        Self::for_channel(site.genesis())
+    }
+
+    /// The same in front of the nodes that this genesis block names.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn for_channel(genesis: &[u8]) -> anyhow::Result<Self> {
         let (folder, port) = (temporary_folder()?, free_ports(2)?);
-        fs::write(folder.path().join("genesis.block"), site.genesis())?;
+        fs::write(folder.path().join("genesis.block"), genesis)?;
         fs::write(folder.path().join("frontend.toml"), configuration(&material::orderer(1), port))?;
         let mut frontend = Self { process: None, folder, port };
         frontend.restart()?;
@@ -58,12 +66,17 @@ impl StandaloneFrontend {
     /// # Errors
     /// The authority's certificate cannot be read.
     pub fn endpoints(&self) -> anyhow::Result<[Endpoint; 3]> {
-        let address = |port: u16| format!("127.0.0.1:{port}");
         Ok([
-            Endpoint::tcp(&address(self.port)),
-            Endpoint::tls(&address(self.port + 1), &material::tls_authority(), None)?,
+            Endpoint::tcp(&format!("127.0.0.1:{}", self.port)),
+            Endpoint::tls(&self.tls_address(), &material::tls_authority(), None)?,
             Endpoint::unix(&self.file("frontend.sock")),
         ])
+    }
+
+    /// Where it listens with TLS.
+    #[must_use]
+    pub fn tls_address(&self) -> String {
+        format!("127.0.0.1:{}", self.port + 1)
     }
 
     /// What it says about itself.

@@ -1,6 +1,7 @@
 //! Four `orderer` processes, each with nothing but the sample `orderer.yaml` and an environment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
@@ -32,6 +33,7 @@ use crate::new_tls::NewTls;
 use crate::release::{Fabric, Release};
 
 pub const CHANNEL: &str = "testchannel";
+pub const EMBEDDED_FRONTEND: &str = "ORDERER_BFT_EMBEDDEDFRONTEND";
 
 pub struct Orderers {
     pub genesis: Bytes,
@@ -45,10 +47,10 @@ pub struct Orderers {
     /// The nodes that have the keys of another one in the folder.
     keys_of: BTreeMap<u16, u16>,
     has_admin_tls: bool,
-    /// Variables that a test adds.
-    settings: BTreeMap<String, String>,
-    /// Nodes that serve no clients.
-    without_clients: BTreeSet<u16>,
+    /// Variables that a test adds, by node.
+    settings: BTreeMap<u16, BTreeMap<String, String>>,
+    /// Where clients go instead of to any node.
+    pub frontend: Option<Endpoint>,
     /// What stands before nodes that lie.
     doors: BTreeMap<u16, Door>,
     /// The release whose own orderers run.
@@ -73,6 +75,20 @@ impl Place {
         Self { port: free_ports(4 * PLACES).unwrap(), folder: temporary_folder().unwrap(), _alone: alone }
     }
 
+    /// Keys for a peer, and for as many nodes as there are places.
+    fn new_keys(&self) -> CryptoFolder {
+        let folder = self.folder.path().join("crypto");
+        orderer_node::dev::make_keys(&folder, PLACES).unwrap();
+        CryptoFolder::at(&folder)
+    }
+
+    /// Of a channel of type BFT that the first four nodes order.
+    fn genesis(&self, keys: &CryptoFolder, channel: &str, message_count_max: u32) -> Bytes {
+        let cutting = Cutting { message_count_max, ..Cutting::default() };
+        let profile = material::profile_with(keys.path(), channel, self.port, &cutting, &[1, 2, 3, 4]).unwrap();
+        material::genesis_block(&profile).unwrap()
+    }
+
     fn raft_genesis(&self, fabric: &Fabric, crypto: &CryptoFolder, signers: BlockSigners) -> Bytes {
         let orderers = (0..ORDERERS).map(|at| format!("127.0.0.1:{}", self.port + at)).collect();
         let network = FabricNetwork { crypto: crypto.clone(), orderers, folder: self.folder.path().to_owned() };
@@ -93,10 +109,15 @@ impl Orderers {
 
     /// With so many envelopes in a full block.
     pub async fn start_cutting(message_count_max: u32, has_admin_tls: bool) -> Self {
+        Self::prepare_cutting(message_count_max, has_admin_tls).await.started().await
+    }
+
+    /// The same, and nobody runs yet.
+    pub async fn prepare_cutting(message_count_max: u32, has_admin_tls: bool) -> Self {
         let place = Place::find().await;
         let cutting = Cutting { message_count_max, ..Cutting::default() };
         let genesis = material::genesis(CHANNEL, place.port, &cutting).unwrap();
-        Self::start_at(place, (CryptoFolder::at(&material::crypto()), None), genesis, has_admin_tls).await
+        Self::prepare_at(place, (CryptoFolder::at(&material::crypto()), None), genesis, has_admin_tls)
     }
 
     /// With a second TLS authority in the orderers' organisation.
@@ -108,24 +129,19 @@ impl Orderers {
         let mut profile = material::profile_of(CHANNEL, place.port, &cutting, &all).unwrap();
         profile.orderer_organizations[0].msp.tls_root_certs.push(new_tls.authority_pem.clone());
         let genesis = material::genesis_block(&profile).unwrap();
-        Self::start_at(place, (CryptoFolder::at(&material::crypto()), Some(new_tls)), genesis, false).await
+        Self::prepare_at(place, (CryptoFolder::at(&material::crypto()), Some(new_tls)), genesis, false).started().await
     }
 
-    /// With keys made for a peer and as many nodes as there are places: four take the place of nodes that `orderer-node dev`
-    /// ran for a moment. The channel is of the type that the release knows. Their administrators come over TLS.
+    /// With keys made for a peer and as many nodes as there are places, of which four run.
+    /// The channel is of the type that the release knows. Their administrators come over TLS.
     pub async fn start_with_new_keys(fabric: &Fabric) -> Self {
         let place = Place::find().await;
-        let keys = Self::new_keys(&place, PLACES).await.join("crypto");
-        let crypto = CryptoFolder::at(&keys);
+        let crypto = place.new_keys();
         let genesis = match fabric.release {
-            Release::V3 => {
-                let (cutting, four) = (Cutting { message_count_max: 10, ..Cutting::default() }, [1, 2, 3, 4]);
-                let profile = material::profile_with(&keys, CHANNEL, place.port, &cutting, &four).unwrap();
-                material::genesis_block(&profile).unwrap()
-            }
+            Release::V3 => place.genesis(&crypto, CHANNEL, 10),
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::ThreeOfFour),
         };
-        Self::start_at(place, (crypto, None), genesis, true).await
+        Self::prepare_at(place, (crypto, None), genesis, true).started().await
     }
 
     /// Orderers of Fabric itself, with keys and a first block that its tools made. Their administrators come over TLS.
@@ -133,19 +149,12 @@ impl Orderers {
         let place = Place::find().await;
         let crypto = cryptogen(&fabric.programs, place.folder.path()).unwrap();
         let genesis = match fabric.release {
-            Release::V3 => {
-                let (keys, all) = (place.folder.path().join("crypto"), [1, 2, 3, 4]);
-                let cutting = Cutting { message_count_max: 5, ..Cutting::default() };
-                let profile = material::profile_with(&keys, CHANNEL, place.port, &cutting, &all).unwrap();
-                material::genesis_block(&profile).unwrap()
-            }
+            Release::V3 => place.genesis(&crypto, CHANNEL, 5),
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::One),
         };
         let stock = Some(fabric.programs.clone());
         let prepared = Self::prepare_at(place, (crypto, None), genesis, true);
-        let mut orderers = Self { stock, sample_file: fabric.sample_file().unwrap(), ..prepared };
-        orderers.start_all().await;
-        orderers
+        Self { stock, sample_file: fabric.sample_file().unwrap(), ..prepared }.started().await
     }
 
     /// Nobody runs yet. Nodes are at and behind the port that this channel names, and have the keys of the test data.
@@ -156,43 +165,22 @@ impl Orderers {
 
     /// With keys for as many nodes as there are places, of which four order the channel and run.
     pub async fn start_with_spare_keys() -> Self {
+        Self::prepare_with_spare_keys(5).await.started().await
+    }
+
+    /// The same, and nobody runs yet.
+    pub async fn prepare_with_spare_keys(message_count_max: u32) -> Self {
         let place = Place::find().await;
-        let keys = Self::new_keys(&place, PLACES).await.join("crypto");
-        let (cutting, four) = (Cutting { message_count_max: 5, ..Cutting::default() }, [1, 2, 3, 4]);
-        let profile = material::profile_with(&keys, CHANNEL, place.port, &cutting, &four).unwrap();
-        let genesis = material::genesis_block(&profile).unwrap();
-        Self::start_at(place, (CryptoFolder::at(&keys), None), genesis, false).await
+        let keys = place.new_keys();
+        let genesis = place.genesis(&keys, CHANNEL, message_count_max);
+        Self::prepare_at(place, (keys, None), genesis, false)
     }
 
-    /// The folder of a network that `orderer-node dev` ran for a moment.
-    async fn new_keys(place: &Place, nodes: u16) -> PathBuf {
-        let before = place.folder.path().join("before");
-        let mut command = Command::new(binary::orderer_node().unwrap());
-        let (port, data, nodes) = (place.port.to_string(), before.display().to_string(), nodes.to_string());
-        command.args(["dev", "--data", &data, "--base-port", &port, "--channel", CHANNEL, "--for", "1"]);
-        command.args(["--nodes", &nodes]);
-        let mut process =
-            Process::start("orderer-node dev", &mut command, &place.folder.path().join("dev.log")).unwrap();
-        let status = tokio::task::spawn_blocking(move || process.wait(PATIENCE)).await.unwrap().unwrap();
-        assert!(status.success(), "orderer-node dev: {status}");
-        before
-    }
-
-    async fn start_at(
-        place: Place,
-        (keys, new_tls): (CryptoFolder, Option<NewTls>),
-        genesis: Bytes,
-        has_admin_tls: bool,
-    ) -> Self {
-        let mut orderers = Self::prepare_at(place, (keys, new_tls), genesis, has_admin_tls);
-        orderers.start_all().await;
-        orderers
-    }
-
-    async fn start_all(&mut self) {
+    async fn started(mut self) -> Self {
         for id in 1..=ORDERERS {
             self.start_again(id).await;
         }
+        self
     }
 
     fn prepare_at(
@@ -213,7 +201,7 @@ impl Orderers {
             keys_of,
             has_admin_tls,
             settings: BTreeMap::new(),
-            without_clients: BTreeSet::new(),
+            frontend: None,
             doors: BTreeMap::new(),
             stock: None,
             sample_file: binary::workspace().join("configs"),
@@ -234,7 +222,7 @@ impl Orderers {
 
     /// Starts all nodes again, with these variables besides.
     pub async fn restart_with(&mut self, variables: &[(&str, &str)]) {
-        self.settings.extend(variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
+        variables.iter().for_each(|(name, value)| self.set(1..=PLACES, name, value));
         for id in 1..=ORDERERS {
             self.stop(id, Signal::SIGTERM).await;
         }
@@ -243,15 +231,11 @@ impl Orderers {
         }
     }
 
-    /// Starts a node again that serves clients from then on, or serves none.
-    pub async fn serve_clients(&mut self, id: u16, does: bool) {
-        self.stop(id, Signal::SIGTERM).await;
-        if does {
-            self.without_clients.remove(&id)
-        } else {
-            self.without_clients.insert(id)
-        };
-        self.start_again(id).await;
+    /// From their next start on, these nodes have this variable.
+    pub fn set(&mut self, ids: RangeInclusive<u16>, name: &str, value: &str) {
+        for id in ids {
+            self.settings.entry(id).or_default().insert(name.to_owned(), value.to_owned());
+        }
     }
 
     /// From now on, or from its first start on, a node lies.
@@ -273,8 +257,7 @@ impl Orderers {
 
     /// A first block with which nobody began.
     pub fn another_genesis(&self) -> Bytes {
-        let cutting = Cutting { message_count_max: 6, ..Cutting::default() };
-        material::genesis(CHANNEL, self.place.port, &cutting).unwrap()
+        self.place.genesis(&self.keys, CHANNEL, 6)
     }
 
     /// Starts a node and waits until it says that it serves.
@@ -401,7 +384,7 @@ impl Orderers {
 
     /// The first block of another channel of these nodes.
     pub fn genesis_of(&self, channel: &str) -> Bytes {
-        material::genesis(channel, self.place.port, &Cutting::default()).unwrap()
+        self.place.genesis(&self.keys, channel, Cutting::default().message_count_max)
     }
 
     /// Has a node take so many envelopes, once the channel is open there.
@@ -522,11 +505,12 @@ impl Orderers {
         for &id in ids {
             let since = Instant::now();
             let chain = loop {
-                let chain = self.chain(id).await.unwrap_or_default();
-                let found: Vec<_> = chain.iter().flat_map(|block| &block.envelopes).map(|it| key_of(it)).collect();
-                if wanted.iter().all(|key| found.contains(key)) {
-                    assert_eq!(found.len(), found.iter().collect::<BTreeSet<_>>().len(), "an envelope is in it twice");
-                    break chain;
+                let blocks = self.blocks(id).await.unwrap_or_default();
+                let entries = blocks.iter().flat_map(|block| Block::decode(&block[..]).unwrap().entries().to_vec());
+                let mut found = BTreeSet::new();
+                entries.for_each(|envelope| assert!(found.insert(key_of(&envelope)), "an envelope is in it twice"));
+                if wanted.is_subset(&found) {
+                    break self.verified(&blocks);
                 }
                 let log = self.processes[&id].log();
                 assert!(since.elapsed() < PATIENCE, "orderer {id}: envelopes are missing\n{}", tail(&log, 20));
@@ -539,11 +523,9 @@ impl Orderers {
         first.map_or(1, |chain| 1 + chain.len() as u64)
     }
 
-    /// The chain that a node serves now.
-    async fn chain(&self, id: u16) -> Option<Vec<VerifiedBlock>> {
-        let mut encoded = self.blocks(id).await?;
+    fn verified(&self, blocks: &[Vec<u8>]) -> Vec<VerifiedBlock> {
         let mut verifier = Verifier::from_genesis(&self.genesis).unwrap();
-        Some(encoded.drain(1..).map(|block| verifier.verify_next(&block).unwrap()).collect())
+        blocks.iter().skip(1).map(|block| verifier.verify_next(block).unwrap()).collect()
     }
 
     /// The encoded blocks up to the newest one that a node serves at the moment.
@@ -555,7 +537,7 @@ impl Orderers {
     }
 
     pub fn endpoint(&self, id: u16) -> Endpoint {
-        Endpoint::tls(&self.address(id), &self.authorities(), None).unwrap()
+        self.frontend.clone().unwrap_or_else(|| Endpoint::tls(&self.address(id), &self.authorities(), None).unwrap())
     }
 
     /// The same for a client that shows a TLS certificate: that of another node.
@@ -599,7 +581,7 @@ impl Orderers {
     }
 
     /// What a deployer sets.
-    fn environment(&self, id: u16) -> BTreeMap<String, String> {
+    pub fn environment(&self, id: u16) -> BTreeMap<String, String> {
         let whose = self.keys_of.get(&id).copied().unwrap_or(id);
         let (keys, data) = (self.keys.orderer(whose.into()), self.folder(id));
         let key = |name: &str| keys.join(name).display().to_string();
@@ -645,10 +627,7 @@ impl Orderers {
             ];
             set.extend(more.map(|(name, value)| (name.to_owned(), value)));
         }
-        if self.without_clients.contains(&id) {
-            set.insert("ORDERER_BFT_EMBEDDEDFRONTEND".to_owned(), "false".to_owned());
-        }
-        set.extend(self.settings.clone());
+        set.extend(self.settings.get(&id).cloned().unwrap_or_default());
         set
     }
 }

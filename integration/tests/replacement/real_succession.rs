@@ -30,7 +30,7 @@ async fn consenters_come_go_and_rotate(fabric: &Fabric) {
         groups["Orderer"]["values"]["BatchSize"]["value"]["max_message_count"] = 20.into();
     };
     stage.change(&office, messages).await.unwrap();
-    let clients = Clients::wandering(&stage.orderers, &[1, 2, 3, 4], 3);
+    let clients = Clients::wandering(&stage.orderers, &[1, 2, 3, 4], 3, std::time::Duration::ZERO);
 
     // It begins with the newest config block, and has all blocks before it counts.
     stage.orderers.start_again(5).await;

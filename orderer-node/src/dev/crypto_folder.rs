@@ -23,7 +23,7 @@ pub(super) const PEER_DOMAIN: &str = "org1.example.com";
 ///
 /// # Errors
 /// It exists already, or cannot be written.
-pub(super) fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
+pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     if root.exists() {
         bail!("{} exists already; keys are not written over", root.display());
     }

@@ -34,6 +34,7 @@ use frontend_shim::group_settings::GroupSettings;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
 
+pub use crypto_folder::make as make_keys;
 use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
 use display::Display;
 use fleet::Fleet;
