@@ -54,6 +54,19 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// # Errors
     /// The directory cannot be synced.
     fn sync_names(&self) -> Result<(), DiskError>;
+
+    /// Gives a file this content, durably, by way of a temporary one. After a crash it has the old content or the new.
+    ///
+    /// # Errors
+    /// The disk fails.
+    fn replace(&self, name: &str, temporary: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.remove(temporary)?;
+        let file = self.create(temporary)?;
+        file.write_at(0, bytes)?;
+        file.sync()?;
+        self.rename(temporary, name)?;
+        self.sync_names()
+    }
 }
 
 /// An open file. Reading at a position needs no lock against writing elsewhere.

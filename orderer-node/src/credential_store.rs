@@ -109,13 +109,7 @@ impl CredentialStore {
 
     fn write(&self, keyring: &NodeKeyring) -> Result<(), CredentialError> {
         let credentials = keyring.credentials();
-        let temporary = format!("{FILE}.new");
-        self.disk.remove(&temporary)?;
-        let file = self.disk.create(&temporary)?;
-        file.write_at(0, &encode(self.group, &credentials))?;
-        file.sync()?;
-        self.disk.rename(&temporary, FILE)?;
-        self.disk.sync_names()?;
+        self.disk.replace(FILE, &format!("{FILE}.new"), &encode(self.group, &credentials))?;
         *self.stored() = credentials;
         Ok(())
     }

@@ -35,7 +35,7 @@ use crate::disk_thread::{DiskMetrics, DiskThread};
 use crate::effects::{self, Control, DamageSeen, Keeping, MisbehaviourCounts, Orders, Performer, Progress, Serving};
 use crate::fault::{Fault, Faults};
 use crate::joined::JoinedChannels;
-use crate::journal::Durability;
+use crate::journal::{Durability, JournalError};
 use crate::judge::{BodyJudge, WaitingRoom};
 use crate::keys::{NodeKeyring, SigningIdentity, VoteKey};
 use crate::left_over::LeftOvers;
@@ -46,6 +46,7 @@ use crate::replica_task::{self, Inbox, Outbox, ReplicaStanding};
 use crate::sessions::{SessionHost, SessionTable};
 use crate::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
 use crate::vote_arrivals::VoteArrivals;
+use crate::vote_key_store::VoteKeyStore;
 use crate::work_pool::WorkPool;
 use recovery::{Recovery, Restored};
 
@@ -154,6 +155,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
 
     let disk = DirDisk::open(dir.join("frontends")).context("cannot use the folder of frontends' credentials")?;
     let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
+    let vote_keys = Arc::new(VoteKeyStore::open(&dir, Arc::clone(&keyring)).context("cannot read the vote keys")?);
     let (signer, limits_of_fetching) = (block_signer.clone(), CatchUpLimits::default());
     let catch_up = BlockCatchUp::new(CatchUpSetup {
         group: Arc::clone(&group),
@@ -252,7 +254,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let sessions = Arc::new(host);
     let following = Arc::clone(&sessions);
     tokio::spawn(async move { following.follow_configurations().await });
-    let seen = Seen { misbehaviour: Arc::clone(&misbehaviour), vote_arrivals: Arc::default() };
+    let seen = Seen { misbehaviour: Arc::clone(&misbehaviour), vote_arrivals: Arc::default(), vote_keys };
     let vote_arrivals = Arc::clone(&seen.vote_arrivals);
     tokio::spawn(Stage::Intake.follow(follow_mesh(events, mesh, Arc::clone(&sessions), hear, seen)));
     Ok(GroupHandle {
@@ -269,11 +271,12 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     })
 }
 
-/// What is kept of the others' messages for status displays.
+/// What is kept of the others' messages.
 #[derive(Clone)]
 struct Seen {
     misbehaviour: Arc<MisbehaviourCounts>,
     vote_arrivals: Arc<VoteArrivals>,
+    vote_keys: Arc<VoteKeyStore>,
 }
 
 /// What happens on the mesh, until it ends: messages are checked in the pool and then heard by the replica. While the pool
@@ -305,9 +308,14 @@ async fn follow_mesh(
         let (sessions, mesh, hear, seen) = (Arc::clone(&sessions), mesh.clone(), hear.clone(), seen.clone());
         tokio::spawn(Stage::Intake.follow(async move {
             let (view, keyring, judge) = (sessions.view.clone(), Arc::clone(&sessions.keyring), sessions.judge.clone());
-            let bytes = message.len();
+            let (bytes, knew_all) = (message.len(), keyring.knows_all());
             let check = move || Stage::Decode.within(|| open(message, from, &view, &keyring, &judge));
             let opened = if bytes <= CHECKED_AT_ONCE_BYTES_MAX { Some(check()) } else { hear.run(check).await };
+            match seen.vote_keys.keep().await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => return sessions.faults.report(Fault::Journal(JournalError::Disk(error))),
+            }
             match opened {
                 Some(Opened::Good(message)) => {
                     if let Message::Vote(signed) = message.value() {
@@ -328,6 +336,9 @@ async fn follow_mesh(
                     tracing::debug!(replica = %from, %objection, "bodies not taken")
                 }
                 Some(Opened::Garbage(Reject::Malformed(why))) => mesh.reject(from, &why.to_string()),
+                Some(Opened::Garbage(Reject::Signature | Reject::Certificate)) if !knew_all => {
+                    tracing::debug!(replica = %from, "a message may hold votes of a member whose key is not known yet")
+                }
                 Some(Opened::Garbage(reject)) => seen.misbehaviour.note(from, &format!("message with a {reject}")),
                 Some(Opened::Form(reject)) => {
                     seen.misbehaviour.note(from, &format!("request body that no correct replica passes on: {reject}"));

@@ -50,6 +50,7 @@ mod verified_chain;
 pub mod version;
 mod visitors;
 pub mod vote_arrivals;
+mod vote_key_store;
 pub mod work_pool;
 
 pub use frontend_shim::disk;

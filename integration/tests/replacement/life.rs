@@ -93,6 +93,28 @@ async fn a_node_that_is_given_a_wrong_first_block_begins_again_with_another_sour
     assert!(orderers.lies(1) > 0);
 }
 
+/// The proofs in all journals hold votes of the node that is gone, and only it had ever told its vote key.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_restarts_without_its_leader_finds_another() {
+    let mut orderers = Orderers::start(false).await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    // Without it every proof needs the first node.
+    orderers.kill(4);
+    let mut sent = orderers.order(2, 5).await;
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    (1..=3).for_each(|id| orderers.kill(id));
+    for id in 2..=4 {
+        orderers.start_again(id).await;
+    }
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[2, 3, 4], &sent).await;
+}
+
 fn only_group(data: &Path) -> OsString {
     let groups: Vec<_> = std::fs::read_dir(data.join("groups")).unwrap().map(|it| it.unwrap().file_name()).collect();
     let [group] = &groups[..] else { panic!("{groups:?}") };

@@ -79,12 +79,7 @@ impl Start {
         bytes.extend_from_slice(&self.first.to_be_bytes());
         bytes.extend_from_slice(&self.aside.to_be_bytes());
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_be_bytes());
-        disk.remove(TEMPORARY_NAME)?;
-        let file = disk.create(TEMPORARY_NAME)?;
-        file.write_at(0, &bytes)?;
-        file.sync()?;
-        disk.rename(TEMPORARY_NAME, START_NAME)?;
-        disk.sync_names()
+        disk.replace(START_NAME, TEMPORARY_NAME, &bytes)
     }
 
     /// Clears away the segments before the first one. May be interrupted anywhere and done again.

@@ -1,8 +1,10 @@
 //! Whom one replica believes: the others by their vote keys, frontends by their names.
 //!
-//! A vote key enters by a binding under the key that the channel configuration names, and the first one stays: a correct
-//! replica derives the same vote key for ever, so a second one is the work of a liar, and believing it would make a
-//! certificate valid at one replica and void at another. Reads take no lock.
+//! A vote key enters by a binding under the key that the channel configuration names. Reads take no lock.
+//!
+//! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each member another key, and
+//! a proof with its vote must hold at all of them, or correct replicas would refuse each other's STOPDATA. So both bindings are passed on, and
+//! whoever has them takes any signature as that replica's: it is one of the `f`, and could have signed anything.
 //!
 //! A frontend's name is its public key, so what it has sealed verifies by what it carries: at every replica alike, whatever the
 //! clock, the configuration or the memory of any of them. Replicas that differed in this would wait for bodies that some of them
@@ -46,6 +48,14 @@ pub struct NodeKeyring {
 struct Bound {
     binding: VoteBinding,
     key: ParsedPublicKey,
+    /// The binding of another key, which proves the replica faulty.
+    conflicting: Option<VoteBinding>,
+}
+
+impl Bound {
+    fn bindings(&self) -> impl Iterator<Item = &VoteBinding> {
+        [&self.binding].into_iter().chain(&self.conflicting)
+    }
 }
 
 /// Why a binding does not enter the keyring.
@@ -99,7 +109,7 @@ impl NodeKeyring {
     /// nothing.
     ///
     /// # Errors
-    /// See [`BindError`]; nothing changes then.
+    /// See [`BindError`]. Nothing changes then, but that the first conflict of a replica is remembered.
     pub fn bind(&self, binding: &VoteBinding) -> Result<(), BindError> {
         let replica = binding.replica;
         let pinned = self.pins.get(replica.index()).ok_or(BindError::Unknown(replica))?;
@@ -107,18 +117,21 @@ impl NodeKeyring {
             return Ok(());
         }
         binding.verify(self.group, replica, pinned)?;
-        let key = ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut votes = Vec::clone(&self.votes.load());
-        match &votes[replica.index()] {
+        let (conflicting, verdict) = match &votes[replica.index()] {
             // Equal statements have different signatures, because ECDSA signatures are random.
             Some(known) if known.binding.vote_key == binding.vote_key => return Ok(()),
-            Some(_) => return Err(BindError::Conflict(replica)),
-            None => votes[replica.index()] = Some(Arc::new(Bound { binding: binding.clone(), key })),
-        }
+            Some(known) if known.conflicting.is_some() => return Err(BindError::Conflict(replica)),
+            Some(_) => (Some(binding.clone()), Err(BindError::Conflict(replica))),
+            None => (None, Ok(())),
+        };
+        let binding = self.binding(replica).unwrap_or_else(|| binding.clone());
+        let key = ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
+        votes[replica.index()] = Some(Arc::new(Bound { binding, key, conflicting }));
         self.votes.store(Arc::new(votes));
         self.noted(true);
-        Ok(())
+        verdict
     }
 
     /// Lets a frontend in that has come itself, and from now on tells others of it. Says whether it is new. To be asked at the
@@ -191,7 +204,17 @@ impl NodeKeyring {
     /// this node.
     #[must_use]
     pub fn bindings(&self) -> Vec<VoteBinding> {
-        self.votes.load().iter().flatten().map(|bound| bound.binding.clone()).collect()
+        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).cloned().collect()
+    }
+
+    /// How many these are.
+    pub(crate) fn binding_count(&self) -> usize {
+        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
+    }
+
+    /// Is the vote key of every member known?
+    pub(crate) fn knows_all(&self) -> bool {
+        self.votes.load().iter().all(Option::is_some)
     }
 
     /// The credentials of the frontends that others are told of.
@@ -218,7 +241,10 @@ impl Keyring for NodeKeyring {
     fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
         let votes = self.votes.load();
         let bound = votes.get(replica.index()).and_then(Option::as_ref);
-        bound.is_some_and(|bound| Stage::VerifyVote.within(|| bound.key.verify_sig(message, &signature.0)).is_ok())
+        bound.is_some_and(|bound| {
+            bound.conflicting.is_some()
+                || Stage::VerifyVote.within(|| bound.key.verify_sig(message, &signature.0)).is_ok()
+        })
     }
 
     fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
@@ -289,6 +315,28 @@ mod tests {
         let elsewhere = VoteBinding::sign(GroupId([8; 32]), ReplicaId(1), &second, &keys[1]);
         assert_eq!(keyring.bind(&elsewhere), Err(BindError::Reject(BindingReject::Group(GroupId([8; 32])))));
         assert!(keyring.verify_replica(ReplicaId(0), b"vote", &first.sign(b"vote")), "the first stays");
+    }
+
+    #[test]
+    fn what_one_member_took_from_a_replica_with_many_vote_keys_holds_at_the_others() {
+        let (first, keys) = keyring();
+        let members = [(); 3].map(|()| NodeKeyring::new(GROUP, first.pins.clone(), Vec::new()));
+        let vote_keys = [&keys[0], &keys[1], &keyring().1[0]].map(VoteKey::derive);
+        for (member, vote_key) in members.iter().zip(&vote_keys) {
+            member.bind(&VoteBinding::sign(GROUP, ReplicaId(0), vote_key, &keys[0])).unwrap();
+            member.bind(&VoteBinding::sign(GROUP, ReplicaId(1), &vote_keys[1], &keys[1])).unwrap();
+        }
+        let holds = |member: &NodeKeyring, replica, key: &VoteKey| {
+            member.verify_replica(ReplicaId(replica), b"vote", &key.sign(b"vote"))
+        };
+        assert!(!holds(&members[0], 0, &vote_keys[1]));
+        // The last one hears of all keys from the second only.
+        for (teller, hearer) in [(&members[0], &members[1]), (&members[1], &members[2]), (&members[1], &first)] {
+            assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
+            assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));
+            assert!(!holds(hearer, 1, &vote_keys[0]), "nobody signs for a correct replica");
+            assert_eq!(hearer.binding_count(), 3, "two are kept, however many there are");
+        }
     }
 
     fn credential(identity: &TlsIdentity, key: &FrontendKey) -> Credential {

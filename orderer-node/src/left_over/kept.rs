@@ -80,12 +80,7 @@ impl Kept {
                 return Ok(false);
             }
         }
-        self.disk.remove(NEW)?;
-        let file = self.disk.create(NEW)?;
-        file.write_at(0, &encoded)?;
-        file.sync()?;
-        self.disk.rename(NEW, &name_of(*next))?;
-        self.disk.sync_names()?;
+        self.disk.replace(&name_of(*next), NEW, &encoded)?;
         self.files().insert(*next, new);
         *next += 1;
         Ok(true)

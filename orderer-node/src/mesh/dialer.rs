@@ -147,12 +147,14 @@ async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, 
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let (frames, is_consensus) = tokio::select! {
+            // A vote key goes before the proofs that need it.
+            biased;
+            () = gossip.changed() => (gossip.news(), false),
+            _ = pings.tick() => (vec![MeshFrame::Ping.encode()], false),
             frame = peer.outbox.next() => match frame {
                 Some(first) => (waiting(peer, first), true),
                 None => return LinkEnd::Closed,
             },
-            () = gossip.changed() => (gossip.news(), false),
-            _ = pings.tick() => (vec![MeshFrame::Ping.encode()], false),
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
         let writing = write_all(&mut writer, frames);

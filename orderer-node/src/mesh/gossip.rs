@@ -23,7 +23,8 @@ pub(super) struct Gossip {
     keyring: Arc<NodeKeyring>,
     changes: watch::Receiver<u64>,
     frontends: BTreeSet<FrontendId>,
-    replicas: BTreeSet<ReplicaId>,
+    ends: [ReplicaId; 2],
+    vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
 }
 
 impl Gossip {
@@ -31,7 +32,7 @@ impl Gossip {
     pub(super) fn new(keyring: Arc<NodeKeyring>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
-        Self { keyring, changes, frontends: BTreeSet::new(), replicas: ends.into() }
+        Self { keyring, changes, frontends: BTreeSet::new(), ends, vote_keys: BTreeSet::new() }
     }
 
     /// Waits until there may be something to tell, which is so at first. Cancel-safe.
@@ -46,7 +47,7 @@ impl Gossip {
     pub(super) fn news(&mut self) -> Vec<Bytes> {
         let mut frames = Vec::new();
         for binding in self.keyring.bindings() {
-            if self.replicas.insert(binding.replica) {
+            if !self.ends.contains(&binding.replica) && self.vote_keys.insert((binding.replica, binding.vote_key.0)) {
                 frames.push(MeshFrame::Binding(binding).encode());
             }
         }

@@ -76,13 +76,7 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSe
 }
 
 fn write(folder: &Path, text: &str) -> anyhow::Result<()> {
-    let disk = DirDisk::open(folder)?;
-    disk.remove(NEW)?;
-    let file = disk.create(NEW)?;
-    file.write_at(0, text.as_bytes())?;
-    file.sync()?;
-    disk.rename(NEW, FILE)?;
-    Ok(disk.sync_names()?)
+    Ok(DirDisk::open(folder)?.replace(FILE, NEW, text.as_bytes())?)
 }
 
 /// Does a group with this id have a folder here?

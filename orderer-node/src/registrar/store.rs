@@ -95,12 +95,7 @@ impl JoinStore {
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         // Channels are taken up side by side, and all files are new under one name first.
         let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
-        self.0.remove(NEW)?;
-        let file = self.0.create(NEW)?;
-        file.write_at(0, bytes)?;
-        file.sync()?;
-        self.0.rename(NEW, name)?;
-        self.0.sync_names()
+        self.0.replace(name, NEW, bytes)
     }
 
     /// The join block of a channel.

@@ -47,7 +47,7 @@ pub enum Beginning {
 pub enum Step {
     /// A node is killed at some moment, and started again.
     Crash,
-    /// All are, at once.
+    /// All are, at once. If it can be spared, one stays down until the others have ordered again.
     CrashAll,
     /// A node is down while the others decide some dozen times.
     Absence,

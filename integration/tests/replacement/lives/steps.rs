@@ -21,12 +21,7 @@ impl Life {
         println!("life {}: {step:?} at node {id}, consenters {:?}", self.number, self.consenters);
         match step {
             Step::Crash => self.orderers.crash(id).await,
-            Step::CrashAll => {
-                self.present().for_each(|id| self.orderers.kill(id));
-                for id in self.present() {
-                    self.orderers.start_again(id).await;
-                }
-            }
+            Step::CrashAll => self.crash_all(id).await,
             Step::Absence => self.be_absent(id).await,
             Step::TornCopy => self.tear_copy(id).await,
             Step::ForeignBlock => self.plant_foreign_block(id).await,
@@ -124,6 +119,21 @@ impl Life {
         self.join_with(id, with).await;
         // By then the next attempt of the wrong join would have come.
         tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    async fn crash_all(&mut self, planned: u16) {
+        let can_certify = !matches!(self.plan.oddity, Oddity::Withholds(_));
+        let last = self.whom(Step::Absence, planned).filter(|_| can_certify);
+        self.present().for_each(|id| self.orderers.kill(id));
+        for id in self.present().filter(|id| last != Some(*id)) {
+            self.orderers.start_again(id).await;
+        }
+        let Some(last) = last else { return };
+        let at = self.another(last);
+        let before = self.height(at).await;
+        self.sent.extend(self.orderers.order(at, 1).await);
+        wait_until("the others order again", async || Ok(self.height(at).await > before)).await.unwrap();
+        self.orderers.start_again(last).await;
     }
 
     async fn be_absent(&mut self, id: u16) {
