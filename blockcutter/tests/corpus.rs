@@ -3,9 +3,9 @@
 //! The cases packed beside this test are half of those that exist; `FABRIC_CORPUS` names a folder with others.
 #![allow(clippy::unwrap_used, missing_docs)]
 
-#[path = "../../fabric-channel/tests/corpus/folder.rs"]
+#[path = "../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
-#[path = "../../fabric-channel/tests/corpus/tally.rs"]
+#[path = "../../fabric-channel/tests/suite/corpus/tally.rs"]
 mod tally;
 
 use std::io::Read as _;

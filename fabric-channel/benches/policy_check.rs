@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "a benchmark looks at the clock")]
 
-#[path = "../tests/made_channel/mod.rs"]
+#[path = "../tests/suite/made_channel.rs"]
 mod made_channel;
 
 use std::time::{Duration, Instant};

@@ -80,7 +80,7 @@ fn set_free(group: &mut Group) {
     group.groups.values_mut().for_each(set_free);
 }
 
-/// What is read of the packed corpus; `fabric-channel/tests/corpus/cases.rs` has all of it.
+/// What is read of the packed corpus; `fabric-channel/tests/suite/corpus/cases.rs` has all of it.
 #[derive(Clone, PartialEq, Message)]
 struct Corpus {
     #[prost(message, repeated, tag = "1")]

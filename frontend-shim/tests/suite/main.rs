@@ -14,7 +14,7 @@ mod corpus_deliver;
 mod deliver;
 mod directory;
 mod doors;
-#[path = "../../../fabric-channel/tests/corpus/folder.rs"]
+#[path = "../../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
 mod ledger;
 mod network;

@@ -1,9 +1,5 @@
 //! Real channels: what their configuration says, and that their blocks verify, and that changed ones do not.
 
-#![allow(clippy::unwrap_used)]
-
-mod vectors;
-
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +10,8 @@ use fabric_channel::{
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
 use prost::Message as _;
-use vectors::{block, config, header_hash, verifier};
+
+use crate::vectors::{block, config, header_hash, verifier};
 
 #[test]
 fn bft_genesis_says_what_configtxgen_was_told() {
@@ -145,7 +142,7 @@ fn raft_blocks_verify_with_one_writer() {
         verifier.verify_block(&block(&format!("raft/block_{number}")), number, None).unwrap();
     }
     // The same signatures mean nothing on another channel.
-    let elsewhere = vectors::verifier("bft/genesis");
+    let elsewhere = crate::vectors::verifier("bft/genesis");
     let error = elsewhere.verify_block(&block("raft/block_1"), 1, None).unwrap_err();
     assert_eq!(error, BlockReject::PolicyNotSatisfied { number: 1 });
 }

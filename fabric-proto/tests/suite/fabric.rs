@@ -1,5 +1,4 @@
 //! The blocks and envelopes of two real networks, by name.
-#![allow(dead_code, clippy::unwrap_used)]
 
 use bytes::Bytes;
 use fabric_proto::{Envelope, common};

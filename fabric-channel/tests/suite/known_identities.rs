@@ -1,14 +1,9 @@
 //! Identities are remembered, and nobody could tell from a verdict.
 
-#![allow(clippy::unwrap_used)]
-
-mod certificate_spelling;
-mod made_channel;
-mod random;
-
 use bytes::Bytes;
 use fabric_channel::{Bundle, ChannelConfig, Identity, IdentityError, InvalidIdentity, MspVersion, Msps, serialise};
-use made_channel::{Member, Organization, channel};
+
+use crate::made_channel::{Member, Organization, channel};
 
 #[test]
 fn a_new_configuration_judges_anew() {

@@ -1,7 +1,5 @@
 //! A real channel in which every policy is satisfied by nobody's signature, and updates of it.
 
-#![allow(dead_code, reason = "each test program uses some of them")]
-
 use bytes::Bytes;
 use fabric_channel::Bundle;
 use fabric_channel::config_tree::{ConfigTree, Group, PolicyBody};

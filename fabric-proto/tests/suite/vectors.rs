@@ -1,15 +1,13 @@
 //! Blocks and envelopes made by Fabric itself: ours must read them, write them and hash them alike.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod fabric;
 
 use bytes::Bytes;
-use fabric::{Run, block_bytes, blocks, envelope_bytes};
 use fabric_proto::block::{self, SLOT_COUNT, Slot};
 use fabric_proto::canonical::{self, CanonicalError};
 use fabric_proto::common::{self, HeaderType};
 use fabric_proto::{ChannelId, Envelope, metadata};
 use prost::Message;
+
+use crate::fabric::{Run, block_bytes, blocks, envelope_bytes};
 
 #[test]
 fn blocks_re_encode_to_the_same_bytes() {

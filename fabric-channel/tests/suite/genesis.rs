@@ -1,9 +1,5 @@
 //! The genesis builder against configtxgen: the same material has to give the same tree.
 
-#![allow(clippy::unwrap_used)]
-
-mod vectors;
-
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +12,8 @@ use fabric_proto::common::{Block, Config, ConfigEnvelope, ConfigGroup, Orderers}
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
 use fabric_proto::{Envelope, metadata};
 use prost::Message;
-use vectors::{block, config};
+
+use crate::vectors::{block, config};
 
 #[test]
 fn the_tree_is_that_of_configtxgen() {
@@ -48,10 +45,10 @@ fn equal_arguments_give_equal_blocks() {
 fn the_result_orders_a_channel() {
     let block = profile().block(1, [7; 24]).unwrap();
     let config = ChannelConfig::from_block(&block).unwrap();
-    assert_eq!(config.consenters(), vectors::config("bft/genesis").consenters());
+    assert_eq!(config.consenters(), crate::vectors::config("bft/genesis").consenters());
     assert!(config.has_derived_block_policy());
     // It is the same channel, so real blocks verify under it.
-    BlockVerifier::new(&config).verify_block(&vectors::block("bft/block_2"), 2, None).unwrap();
+    BlockVerifier::new(&config).verify_block(&crate::vectors::block("bft/block_2"), 2, None).unwrap();
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Blocks made by real Fabric programs; see `tests/data/README.md`.
 
-#![allow(dead_code, reason = "each test program uses some of them")]
-
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::common::Block;
 use prost::Message as _;

@@ -2,10 +2,6 @@
 //!
 //! The corpus says *that* verdicts are Fabric's; these tests say *why*.
 
-#![allow(clippy::unwrap_used)]
-
-mod vectors;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -21,7 +17,8 @@ use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{MspPrincipal, MspRole};
 use prost::Message as _;
-use vectors::{block, config};
+
+use crate::vectors::{block, config};
 
 #[test]
 fn one_signer_counts_for_one_leaf() {

@@ -1,5 +1,4 @@
 //! What Fabric's own code computes for blocks, most of them damaged on purpose.
-#![allow(clippy::unwrap_used, missing_docs)]
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +7,7 @@ use fabric_proto::block;
 
 #[test]
 fn hashes_and_form_of_blocks_agree_with_fabric() {
-    let file: File = serde_json::from_str(include_str!("data/blocks.json")).unwrap();
+    let file: File = serde_json::from_str(include_str!("../data/blocks.json")).unwrap();
     let entries: Vec<Bytes> = file.entries.iter().map(|entry| STANDARD.decode(entry).unwrap().into()).collect();
     let (mut data_hash_count, mut well_formed_count) = (0, 0);
     for case in &file.blocks {

@@ -1,6 +1,4 @@
 //! Whose TLS certificates belong to an organization, while certificates age and are renewed.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 use fabric_channel::{Certificate, Msp, MspVersion};

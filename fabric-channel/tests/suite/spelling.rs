@@ -1,8 +1,6 @@
 //! The same tree in other bytes: fields and map entries in any order, keys behind their values, and fields of versions to
 //! come.
 
-#![allow(dead_code, reason = "each test program uses some of them")]
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

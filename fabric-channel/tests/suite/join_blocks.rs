@@ -1,10 +1,5 @@
 //! Which blocks a channel may be joined with.
 
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
-
-mod vectors;
-
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_channel::join_block::{self, JoinBlockError};
@@ -38,7 +33,7 @@ fn refusal(block: &Block) -> String {
 
 #[test]
 fn a_genesis_block_of_fabric_is_joined_and_can_be_ordered() {
-    let bundle = join_block::read(&vectors::block(GENESIS)).unwrap();
+    let bundle = join_block::read(&crate::vectors::block(GENESIS)).unwrap();
     let id = bundle.channel_id().clone();
     assert_eq!(ChannelConfig::from_bundle(bundle).unwrap().channel_id(), &id);
 }
@@ -46,7 +41,7 @@ fn a_genesis_block_of_fabric_is_joined_and_can_be_ordered() {
 #[test]
 fn an_empty_block_and_one_of_ordinary_envelopes_are_no_config_blocks() {
     assert_eq!(refusal(&Block::default()), "block is not a config block");
-    let mut twice = vectors::block(GENESIS);
+    let mut twice = crate::vectors::block(GENESIS);
     let entry = twice.entries()[0].clone();
     with_entries(&mut twice, vec![entry.clone(), entry]);
     assert_eq!(refusal(&twice), "block is not a config block");
@@ -54,7 +49,7 @@ fn an_empty_block_and_one_of_ordinary_envelopes_are_no_config_blocks() {
 
 #[test]
 fn a_block_without_metadata_is_refused() {
-    let mut block = vectors::block(GENESIS);
+    let mut block = crate::vectors::block(GENESIS);
     block.metadata.as_mut().unwrap().metadata.clear();
     assert_eq!(refusal(&block), "invalid block: does not have metadata");
     block.metadata = None;
@@ -64,7 +59,7 @@ fn a_block_without_metadata_is_refused() {
 #[test]
 fn a_block_whose_header_names_other_data_is_refused() {
     let text = "invalid block: Header.DataHash is different from Hash(block.Data)";
-    let mut block = vectors::block(GENESIS);
+    let mut block = crate::vectors::block(GENESIS);
     block.header.as_mut().unwrap().data_hash = vec![0; 32].into();
     assert_eq!(refusal(&block), text);
     block.header = None;
@@ -73,7 +68,7 @@ fn a_block_whose_header_names_other_data_is_refused() {
 
 #[test]
 fn a_system_channel_is_refused() {
-    let block = edited(vectors::block(GENESIS), |root| {
+    let block = edited(crate::vectors::block(GENESIS), |root| {
         root.groups.insert("Consortiums".to_owned(), ConfigGroup::default());
     });
     assert_eq!(refusal(&block), "invalid config: contains consortiums: system channel not supported");
@@ -81,7 +76,7 @@ fn a_system_channel_is_refused() {
 
 #[test]
 fn a_channel_without_applications_is_refused() {
-    let block = edited(vectors::block(GENESIS), |root| {
+    let block = edited(crate::vectors::block(GENESIS), |root| {
         root.groups.remove("Application");
     });
     assert_eq!(refusal(&block), "invalid config: must contain application config");
@@ -89,7 +84,7 @@ fn a_channel_without_applications_is_refused() {
 
 #[test]
 fn a_configuration_that_is_not_valid_is_refused_with_its_reason() {
-    let block = edited(vectors::block(GENESIS), |root| {
+    let block = edited(crate::vectors::block(GENESIS), |root| {
         root.groups.insert("Strange".to_owned(), ConfigGroup::default());
     });
     assert!(matches!(join_block::read(&block), Err(JoinBlockError::Config(_))));

@@ -1,12 +1,5 @@
 //! Random updates: refused or accepted, never a panic, and always the same result in the same bytes.
 
-#![allow(clippy::unwrap_used)]
-
-mod free_channel;
-mod random;
-mod spelling;
-mod vectors;
-
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -14,10 +7,11 @@ use fabric_channel::config_tree::{ConfigTree, Group, PolicyEntry, Value};
 use fabric_channel::update::{ProposedConfig, propose, validate};
 use fabric_channel::{Bundle, ConfigChange, ConfigContent, ExpiryCheck};
 use fabric_proto::Envelope;
-use free_channel::{envelope_of, free_channel, update_bytes, update_of};
-use random::Random;
-use spelling::{spelled, spelled_tree, unknown_fields};
-use vectors::{block, config};
+
+use crate::free_channel::{envelope_of, free_channel, update_bytes, update_of};
+use crate::random::Random;
+use crate::spelling::{spelled, spelled_tree, unknown_fields};
+use crate::vectors::{block, config};
 
 #[test]
 fn random_updates_have_one_result() {
@@ -105,7 +99,7 @@ fn unknown_fields_come_through_every_update() {
         // The sets once more, with fields of versions to come at random places.
         let read_set = read_set.map(|set| spelled(&mut random, &set, true));
         let write_set = spelled(&mut random, &write_set, true);
-        let envelope = envelope_of(free_channel::update_of_bytes(read_set.as_deref(), &write_set));
+        let envelope = envelope_of(crate::free_channel::update_of_bytes(read_set.as_deref(), &write_set));
         let Ok(next) = outcome(&current, &twin, &envelope) else {
             continue;
         };

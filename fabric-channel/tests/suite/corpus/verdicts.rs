@@ -3,36 +3,32 @@
 //! Runs over the packed cases of this repository or, if `FABRIC_CORPUS` names a folder of corpora in JSON Lines, over
 //! those. `cargo test --release corpus` in the workspace runs this and the corpus of the cutter.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "corpus/mod.rs"]
-mod corpus;
-
 use std::io::Write as _;
 use std::path::Path;
 
-use corpus::{
-    blocks, config_updates, folder, identities, json_lines, mutated_configs, mutated_identities, mutations, packed,
-    policies,
-};
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::{Bundle, ConfigChange, ExpiryCheck, RaftMetadataError};
 use fabric_proto::Envelope;
 use prost::Message;
 
+use super::{
+    blocks, config_updates, folder, identities, json_lines, mutated_configs, mutated_identities, mutations, packed,
+    policies, run,
+};
+
 #[test]
 fn corpus_blocks() {
-    corpus::run("blocks", json_lines::read_blocks, blocks::check);
+    run("blocks", json_lines::read_blocks, blocks::check);
 }
 
 #[test]
 fn corpus_policies() {
-    corpus::run("policies", json_lines::read_policies, policies::check);
+    run("policies", json_lines::read_policies, policies::check);
 }
 
 #[test]
 fn corpus_identities() {
-    corpus::run("identities", json_lines::read_identities, identities::check);
+    run("identities", json_lines::read_identities, identities::check);
 }
 
 #[test]
@@ -52,7 +48,7 @@ fn corpus_mutated_updates() {
 
 #[test]
 fn corpus_config_updates() {
-    corpus::run("config-updates", json_lines::read_updates, config_updates::check);
+    run("config-updates", json_lines::read_updates, config_updates::check);
 }
 
 /// They are part of every checkout, so they stay at a few MiB.

@@ -1,7 +1,5 @@
 //! Random choices that are the same in every run.
 
-#![allow(dead_code, reason = "each test program uses some of them")]
-
 /// A small generator with a known seed.
 pub struct Random(pub u64);
 

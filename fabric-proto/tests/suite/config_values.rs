@@ -1,15 +1,13 @@
 //! The messages in the config trees of real channels: a field that ours did not know, or knew under
 //! another number, would be missing after a decode and an encode.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod fabric;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fabric::Run;
 use fabric_proto::{common, etcdraft, msp, orderer, protos, smartbft};
 use prost::Message;
+
+use crate::fabric::Run;
 
 #[test]
 fn config_envelopes_keep_every_byte() {

@@ -1,7 +1,4 @@
 //! Signatures of real orderers verify over our preimages, and ours become what Fabric accepts.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod fabric;
 
 use std::collections::BTreeMap;
 
@@ -10,13 +7,14 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1, ECDSA_P384_SHA384_ASN1_SIGNING,
     EcdsaKeyPair, EcdsaSigningAlgorithm, EcdsaVerificationAlgorithm, KeyPair, UnparsedPublicKey,
 };
-use fabric::Run;
 use fabric_proto::low_s::{self, Curve};
 use fabric_proto::metadata::{self, SignerHeader};
 use fabric_proto::{common, msp};
 use p256::ecdsa::signature::{Signer, Verifier};
 use p256::ecdsa::{Signature, SigningKey, VerifyingKey};
 use prost::Message;
+
+use crate::fabric::Run;
 
 #[test]
 fn bft_signatures_verify_with_the_key_of_their_identifier() {

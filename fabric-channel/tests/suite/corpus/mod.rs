@@ -12,6 +12,7 @@ pub mod mutated_identities;
 pub mod mutations;
 pub mod policies;
 pub mod tally;
+mod verdicts;
 
 use std::io::Read as _;
 use std::path::Path;

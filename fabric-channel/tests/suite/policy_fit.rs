@@ -1,10 +1,5 @@
 //! Which BlockValidation policies need a quorum of the protocol, and which quorums satisfy them: the table of PROTOCOL.md.
 
-#![allow(clippy::unwrap_used)]
-
-mod made_channel;
-mod vectors;
-
 use fabric_channel::{ChannelConfig, PolicyFit, PolicyFitError, policy_fit};
 use fabric_proto::common::implicit_meta_policy::Rule;
 use fabric_proto::common::signature_policy::{NOutOf, Type};
@@ -12,9 +7,10 @@ use fabric_proto::common::{ImplicitMetaPolicy, Policy, SignaturePolicy, Signatur
 use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{MspPrincipal, MspRole};
-use made_channel::{Member, Organization, channel};
 use prost::Message as _;
-use vectors::config;
+
+use crate::made_channel::{Member, Organization, channel};
+use crate::vectors::config;
 
 /// Consenters of one organization on a channel of type BFT.
 struct Made {

@@ -1,10 +1,5 @@
 //! CONFIG envelopes: what a frontend wraps a replica accepts, and nothing else.
 
-#![allow(clippy::unwrap_used)]
-
-mod free_channel;
-mod vectors;
-
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use base64::Engine as _;
@@ -24,9 +19,10 @@ use fabric_proto::low_s::{Curve, to_low_s};
 use fabric_proto::msp::MspPrincipal;
 use fabric_proto::orderer::{BatchTimeout, ConsensusType, consensus_type::State};
 use fabric_proto::{Envelope, canonical};
-use free_channel::{envelope, free_channel, orderer, root};
 use prost::Message;
-use vectors::{block, config};
+
+use crate::free_channel::{envelope, free_channel, orderer, root};
+use crate::vectors::{block, config};
 
 /// Signs with letters; the channel asks for nobody's signature.
 struct Letters;

@@ -2,20 +2,16 @@
 //!
 //! The corpus says *that* verdicts are Fabric's; these tests say *why*.
 
-#![allow(clippy::unwrap_used)]
-
-mod free_channel;
-mod vectors;
-
 use fabric_channel::config_change::RecomputeError;
 use fabric_channel::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 use fabric_channel::update::{ElementKind, UpdateError, ValidationError, propose, validate};
 use fabric_channel::{Bundle, ConfigChange, ConfigContent, ExpiryCheck, Shortfall};
 use fabric_proto::Envelope;
 use fabric_proto::common::ConfigUpdateEnvelope;
-use free_channel::{envelope, free_channel, orderer, root, signed_envelope};
 use prost::Message as _;
-use vectors::{block, config};
+
+use crate::free_channel::{envelope, free_channel, orderer, root, signed_envelope};
+use crate::vectors::{block, config};
 
 #[test]
 fn a_real_configuration_block_is_what_its_update_leads_to() {

@@ -1,7 +1,4 @@
 //! Hostile bytes: every function is total, and what passes a check really has the checked property.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod fabric;
 
 use bytes::Bytes;
 use fabric_proto::canonical::{self, CanonicalError};
@@ -21,14 +18,14 @@ proptest! {
 
     #[test]
     fn mutated_envelopes_never_panic(which in 0..ENVELOPES.len(), mutations in vec(any::<Mutation>(), 1..8)) {
-        let mut bytes = fabric::envelope_bytes(ENVELOPES[which]).to_vec();
+        let mut bytes = crate::fabric::envelope_bytes(ENVELOPES[which]).to_vec();
         mutations.iter().for_each(|mutation| mutation.apply(&mut bytes));
         visit(bytes.into());
     }
 
     #[test]
     fn mutated_blocks_never_panic(mutations in vec(any::<Mutation>(), 1..8)) {
-        let mut bytes = fabric::block_bytes(fabric::Run::Bft, "block_12").to_vec();
+        let mut bytes = crate::fabric::block_bytes(crate::fabric::Run::Bft, "block_12").to_vec();
         mutations.iter().for_each(|mutation| mutation.apply(&mut bytes));
         visit(bytes.into());
     }

@@ -1,0 +1,22 @@
+//! The rules of a channel, tested from outside. One program, because each further one has to be linked.
+
+#![forbid(unsafe_code)]
+#![allow(clippy::unwrap_used)]
+
+mod certificate_spelling;
+mod config_transactions;
+mod corpus;
+mod free_channel;
+mod genesis;
+mod join_blocks;
+mod known_identities;
+mod made_channel;
+mod policies;
+mod policy_fit;
+mod random;
+mod real_channels;
+mod spelling;
+mod tls_authorities;
+mod update_properties;
+mod updates;
+mod vectors;
