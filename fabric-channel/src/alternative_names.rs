@@ -85,7 +85,7 @@ fn host_of(uri: &str) -> Option<String> {
         }
         None => authority,
     };
-    checked_host(host)
+    checked_host(scheme, host)
 }
 
 /// The scheme before a colon, if there is one. None if there is a colon without a scheme.
@@ -102,26 +102,29 @@ fn split_scheme(uri: &str) -> Option<(&str, &str)> {
     Some(("", uri))
 }
 
-/// The port begins at the first colon, and in brackets stands an address of version 6, which may name a zone.
-fn checked_host(host: &str) -> Option<String> {
-    let port = match host.strip_prefix('[') {
-        Some(rest) => {
-            let (address, port) = rest.rsplit_once(']')?;
-            let address = address.split_once("%25").map_or(address, |(address, _)| address);
-            address.parse::<std::net::Ipv6Addr>().ok()?;
-            port
+/// In brackets stands an address of version 6. Otherwise the port begins at the last colon, or for HTTP at the first.
+fn checked_host(scheme: &str, host: &str) -> Option<String> {
+    let port = match host.rfind('[') {
+        Some(0) => host[1..].rsplit_once(']').filter(|(address, _)| is_address_in_brackets(address))?.1,
+        Some(_) => return None,
+        // In a name only a percent sign and what is no ASCII may be escaped, and the latter is in no domain.
+        None if !host.split('%').skip(1).all(|escape| escape.starts_with("25")) => return None,
+        None => {
+            let is_http = ["http", "https"].iter().any(|it| scheme.eq_ignore_ascii_case(it));
+            let colon = if is_http { host.find(':') } else { host.rfind(':') };
+            colon.map_or("", |colon| &host[colon..])
         }
-        None if host.contains(['[', ']']) => return None,
-        None => host.find(':').map_or("", |colon| &host[colon..]),
     };
     let is_port =
         port.is_empty() || port.strip_prefix(':').is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
     let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~!$&'()*+,;=:[]<>\"%".contains(&byte);
-    // Here only a percent sign and what is no ASCII may be escaped.
-    let is_escape =
-        |escape: &str| escape.starts_with("25") || escape.starts_with(|digit| !('0'..='7').contains(&digit));
-    let is_fine = is_port && host.bytes().all(is_host) && host.split('%').skip(1).all(is_escape);
-    is_fine.then(|| unescaped(host)).flatten().map(Cow::into_owned)
+    unescaped(host).filter(|host| is_port && host.bytes().all(is_host)).map(Cow::into_owned)
+}
+
+/// It may name a zone, but not an empty one.
+fn is_address_in_brackets(text: &str) -> bool {
+    let with_zone = text.split_once("%25").filter(|(_, zone)| !zone.is_empty());
+    with_zone.map_or(text, |(address, _)| address).parse::<std::net::Ipv6Addr>().is_ok()
 }
 
 /// None where a percent sign does not stand before two digits.

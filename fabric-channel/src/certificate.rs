@@ -221,16 +221,25 @@ impl Certificate {
 
     /// True if this certificate's own signature is an ECDSA one, the only kind that is sanitised.
     pub(crate) fn is_ecdsa_signed(&self) -> bool {
-        matches!(self.0.signature_algorithm, SignatureAlgorithm::Ecdsa(_) | SignatureAlgorithm::EcdsaSha1)
+        matches!(self.0.signature_algorithm, SignatureAlgorithm::Ecdsa(_))
     }
 
     /// True if `issuer` may sign certificates and has signed this one. Names and validity are not looked at.
     pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
         let algorithm = self.0.signature_algorithm;
         issuer.may_sign_certificates()
+            && !algorithm.is_over_sha1()
             && known_signatures::verdict([issuer.public_key().spki_der(), &self.0.der], || {
                 issuer.public_key().has_signed(algorithm, &self.0.to_be_signed, &self.0.signature)
             })
+    }
+
+    /// True if Go might find that `issuer` has signed this certificate, and that cannot be checked here.
+    pub(crate) fn is_unverifiable_under(&self, issuer: &Self) -> bool {
+        let algorithm = self.0.signature_algorithm;
+        issuer.may_sign_certificates()
+            && !algorithm.is_over_sha1()
+            && issuer.public_key().cannot_judge(algorithm, &self.0.signature)
     }
 
     fn may_sign_certificates(&self) -> bool {
@@ -264,25 +273,8 @@ impl Certificate {
         let outer = der::read_tagged(&self.0.der, der::SEQUENCE).ok_or_else(frame)?;
         let to_be_signed = der::read(outer.content).ok_or_else(frame)?;
         let algorithm = der::read(to_be_signed.rest).ok_or_else(frame)?;
-        // Go's older parser is at work here, which looks at what stands there.
-        let mut fields = Elements::new(to_be_signed.content);
-        let mut has_extensions = false;
-        while let Some(field) = fields.any() {
-            if [ISSUER_UNIQUE_ID, SUBJECT_UNIQUE_ID].contains(&field.tag) && Bits::read(field.content).is_none() {
-                return Err(malformed("unique identifier"));
-            }
-            if field.tag == EXPLICIT_3 {
-                has_extensions = true;
-                let mut list =
-                    Elements::new(field.content).inside(der::SEQUENCE).ok_or_else(|| malformed("extensions"))?;
-                while !list.is_empty() {
-                    read_frame(&mut list).ok_or_else(|| malformed("extension"))?;
-                }
-            }
-        }
-        if !fields.is_empty() && !has_extensions {
-            return Err(malformed("extensions"));
-        }
+        check_for_older_parser(Elements::new(to_be_signed.content))
+            .ok_or_else(|| malformed("fields behind the key"))?;
         let mut bit_string = Vec::with_capacity(signature.len() + 1);
         bit_string.push(0);
         bit_string.extend_from_slice(signature);
@@ -339,6 +331,27 @@ fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions
         None => Ok(Extensions::default()),
     }
 }
+
+/// Fabric reads a certificate a second time to sanitise it, and that parser looks behind the key whatever the version.
+fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
+    fields.optional(EXPLICIT_0)?;
+    for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {
+        fields.any()?;
+    }
+    for tag in [ISSUER_UNIQUE_ID, SUBJECT_UNIQUE_ID] {
+        if let Some(unique_id) = fields.older_optional(tag)? {
+            Bits::read(unique_id.rest())?;
+        }
+    }
+    if let Some(mut list) = fields.older_explicit(EXPLICIT_3, der::SEQUENCE)? {
+        while !list.is_empty() {
+            read_frame(&mut list)?;
+        }
+    }
+    Some(())
+}
+
+const FIELDS_FROM_SERIAL_TO_KEY: usize = 6;
 
 /// Version 3 as X.509 counts, from zero.
 const VERSION_3: i64 = 2;

@@ -14,7 +14,6 @@ use thiserror::Error;
 use crate::certificate::{Certificate, CertificateError};
 use crate::certificate_policies;
 use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
-use crate::name_constraints::NameConstraints;
 
 /// Why there is no single valid chain from a certificate to a root.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -49,6 +48,9 @@ pub enum ChainError {
     /// The search was given up.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} signatures would have to be checked to find its chain")]
     TooManyChecks,
+    /// An authority that may have issued it has a key with which Go verifies and the library does not.
+    #[error("a signature in its chain cannot be checked: use RSA keys of 2048 to 8192 bits, or canonical Ed25519 keys")]
+    Unverifiable,
 }
 
 /// A certificate, its issuer, and so on up to a root. Never empty.
@@ -77,7 +79,16 @@ impl CaTree {
 
     /// The one chain from `certificate` to a root.
     pub(crate) fn unique_chain(&self, certificate: &Certificate) -> Result<Chain, ChainError> {
-        let mut chains = Search::new(self, Some(certificate.not_before_unix_s() + 1)).run(certificate)?;
+        let now_unix_s = certificate.not_before_unix_s() + 1;
+        if now_unix_s == NO_TIME_UNIX_S {
+            return Err(ChainError::OutsideOfValidity);
+        }
+        let mut search = Search::new(self, Some(now_unix_s));
+        let mut chains = search.run(certificate)?;
+        // Peers may see a second chain there.
+        if search.has_unverifiable {
+            return Err(ChainError::Unverifiable);
+        }
         keep_sound(&mut chains, check_server_usage)?;
         if chains.len() > 1 {
             return Err(ChainError::Several(chains.len()));
@@ -141,17 +152,18 @@ struct Search<'a> {
     /// Without it no date is looked at.
     now_unix_s: Option<i64>,
     checks: usize,
+    has_unverifiable: bool,
     chains: Vec<Chain>,
     last_refusal: Option<ChainError>,
 }
 
 impl<'a> Search<'a> {
     fn new(tree: &'a CaTree, now_unix_s: Option<i64>) -> Self {
-        Self { tree, now_unix_s, checks: 0, chains: Vec::new(), last_refusal: None }
+        Self { tree, now_unix_s, checks: 0, has_unverifiable: false, chains: Vec::new(), last_refusal: None }
     }
 
     /// All chains from the leaf to a root; at least one.
-    fn run(mut self, leaf: &Certificate) -> Result<Vec<Chain>, ChainError> {
+    fn run(&mut self, leaf: &Certificate) -> Result<Vec<Chain>, ChainError> {
         self.check_alone(leaf)?;
         if self.tree.roots.contains(leaf) {
             self.chains.push(vec![leaf.clone()]);
@@ -159,9 +171,9 @@ impl<'a> Search<'a> {
             self.extend(&vec![leaf.clone()]);
         }
         if self.chains.is_empty() {
-            return Err(self.last_refusal.unwrap_or(ChainError::UnknownAuthority));
+            return Err(self.last_refusal.take().unwrap_or(ChainError::UnknownAuthority));
         }
-        Ok(self.chains)
+        Ok(std::mem::take(&mut self.chains))
     }
 
     /// Tries every authority that could have issued the last certificate of `chain`.
@@ -181,12 +193,17 @@ impl<'a> Search<'a> {
 
     /// True if the candidate has signed the child. After so many checks no other candidate is looked at, and what was found counts.
     fn may_follow(&mut self, chain: &[Certificate], child: &Certificate, candidate: &Certificate) -> bool {
-        if is_in_chain(chain, candidate) {
-            return false;
-        }
         self.checks += 1;
         if self.checks > CHAIN_SIGNATURE_CHECKS_MAX {
             self.last_refusal = Some(ChainError::TooManyChecks);
+            return false;
+        }
+        if is_in_chain(chain, candidate) {
+            return false;
+        }
+        if child.is_unverifiable_under(candidate) {
+            self.has_unverifiable = true;
+            self.last_refusal = Some(ChainError::Unverifiable);
             return false;
         }
         child.is_signed_by(candidate)
@@ -296,12 +313,7 @@ fn check_host_name_without_alternative_names(chain: &[Certificate]) -> Result<()
         return Ok(());
     };
     let is_concerned = leaf.extensions().alternative_names.is_none() && leaf.common_name().is_some_and(is_host_name);
-    let is_constrained = {
-        let constrains = |authority: &Certificate| {
-            authority.extensions().name_constraints.as_ref().is_some_and(NameConstraints::constrain_anything)
-        };
-        authorities.iter().any(constrains)
-    };
+    let is_constrained = authorities.iter().any(|authority| authority.extensions().name_constraints.is_some());
     if is_concerned && is_constrained {
         return Err(ChainError::NameConstraint);
     }
@@ -345,3 +357,6 @@ fn without_repeats(certificates: Vec<Certificate>) -> Vec<Certificate> {
     let mut seen: BTreeSet<Bytes> = BTreeSet::new();
     certificates.into_iter().filter(|certificate| seen.insert(certificate.der().clone())).collect()
 }
+
+/// The first second of the year 1. Go takes it for no time at all and asks its clock, so peers would not agree with each other for long.
+const NO_TIME_UNIX_S: i64 = -62_135_596_800;

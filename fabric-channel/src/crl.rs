@@ -13,11 +13,11 @@ use crate::asn1_time;
 use crate::certificate::Certificate;
 use crate::certificate_extensions::read_frame;
 use crate::der;
-use crate::der_elements::{Elements, number, shortest};
+use crate::der_elements::{Elements, number};
 use crate::directory_name::is_legible_in_list;
 use crate::ecdsa_signature::EcdsaSignature;
 use crate::pem_block;
-use crate::public_key::{SignatureAlgorithm, signature_algorithm_of};
+use crate::public_key::{SignatureAlgorithm, signature_algorithm_in_list};
 
 /// One revocation list.
 #[derive(Debug, Clone)]
@@ -60,37 +60,31 @@ impl RevocationList {
         let mut input = Elements::new(der);
         let mut parts = input.inside(der::SEQUENCE)?;
         let to_be_signed = parts.tagged(der::SEQUENCE)?;
-        let signature_algorithm = signature_algorithm_of(parts.tagged(der::SEQUENCE)?.content)?;
+        let signature_algorithm = signature_algorithm_in_list(parts.tagged(der::SEQUENCE)?.content)?;
         let signature = parts.bits()?.right_aligned();
         // Fabric writes these anew, so whatever stands behind them plays no part.
         let signature = match signature_algorithm {
-            SignatureAlgorithm::Ecdsa(_) | SignatureAlgorithm::EcdsaSha1 => EcdsaSignature::parse(&signature)?.encode(),
+            SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse(&signature)?.encode(),
             _ => signature.into_owned(),
         };
         let mut fields = Elements::new(to_be_signed.content);
-        if !fields.begins_readably() {
-            return None;
-        }
         if fields.begins_with(der::INTEGER) {
             number(fields.integer()?)?;
         }
-        signature_algorithm_of(fields.tagged(der::SEQUENCE)?.content)?;
+        signature_algorithm_in_list(fields.tagged(der::SEQUENCE)?.content)?;
         if !is_legible_in_list(fields.inside(der::SEQUENCE)?) {
             return None;
         }
         asn1_time::read_in_list(&mut fields)?;
-        if !fields.begins_readably() {
-            return None;
-        }
         if asn1_time::is_next(fields) {
             asn1_time::read_in_list(&mut fields)?;
         }
-        let revoked_serials = match optional(&mut fields, der::SEQUENCE)? {
+        let revoked_serials = match fields.older_optional(der::SEQUENCE)? {
             Some(revoked) => serials_of(revoked)?,
             None => BTreeSet::new(),
         };
-        let authority_key_id = match optional(&mut fields, EXPLICIT_0)? {
-            Some(mut extensions) => authority_of(extensions.inside(der::SEQUENCE)?)?,
+        let authority_key_id = match fields.older_explicit(EXPLICIT_0, der::SEQUENCE)? {
+            Some(extensions) => authority_of(extensions)?,
             None => None,
         };
         input.is_empty().then(|| Self {
@@ -102,13 +96,13 @@ impl RevocationList {
         })
     }
 
-    /// True if this list revokes `certificate`, which `issuer` has issued. Signatures over SHA-1 count in lists, for Go too; they are not
-    /// verified here, but taken for good: whoever puts a list into an MSP may revoke its certificates anyway.
+    /// True if this list revokes `certificate`, which `issuer` has issued. A signature that cannot be checked here is
+    /// taken for good: nobody may count here whom peers have revoked.
     pub(crate) fn revokes(&self, certificate: &Certificate, issuer: &Certificate) -> Result<bool, CrlError> {
         let authority = self.authority_key_id.as_deref().ok_or(CrlError::NoAuthorityKeyId)?;
         Ok(issuer.subject_key_id() == Some(authority)
             && self.revoked_serials.contains(certificate.serial())
-            && (matches!(self.signature_algorithm, SignatureAlgorithm::EcdsaSha1 | SignatureAlgorithm::RsaSha1)
+            && (issuer.public_key().cannot_judge(self.signature_algorithm, &self.signature)
                 || issuer.public_key().has_signed(self.signature_algorithm, &self.to_be_signed, &self.signature)))
     }
 }
@@ -117,9 +111,13 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     let mut serials = BTreeSet::new();
     while !revoked.is_empty() {
         let mut entry = revoked.inside(der::SEQUENCE)?;
-        serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(entry.integer()?)));
+        let serial = entry.integer()?;
+        // No certificate has a negative one.
+        if serial[0] & 0x80 == 0 {
+            serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(serial)));
+        }
         asn1_time::read_in_list(&mut entry)?;
-        if let Some(mut extensions) = optional(&mut entry, der::SEQUENCE)? {
+        if let Some(mut extensions) = entry.older_optional(der::SEQUENCE)? {
             while !extensions.is_empty() {
                 read_frame(&mut extensions)?;
             }
@@ -128,40 +126,32 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     Some(serials)
 }
 
-/// What the extension says that names the issuer's key; nothing if there is none, or it cannot be read.
+/// What the first extension says that names the issuer's key; nothing if there is none, or it cannot be read.
 #[allow(clippy::option_option, reason = "a list without it is read, and of no use")]
 fn authority_of(mut extensions: Elements<'_>) -> Option<Option<Bytes>> {
     let mut authority = None;
     while !extensions.is_empty() {
         let (oid, _, value) = read_frame(&mut extensions)?;
         if oid == AUTHORITY_KEY_IDENTIFIER && authority.is_none() {
-            authority = key_identifier_of(value);
+            authority = Some(value);
         }
     }
-    Some(authority)
+    Some(authority.and_then(key_identifier_of))
 }
 
 /// None if any part of the identifier is malformed.
 fn key_identifier_of(value: &[u8]) -> Option<Bytes> {
     let mut identifier = Elements::new(value).inside(der::SEQUENCE)?;
-    let id = optional(&mut identifier, KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);
-    optional(&mut identifier, ISSUER)?;
-    if let Some(serial) = optional(&mut identifier, SERIAL_NUMBER)? {
-        shortest(serial.rest())?;
-    }
-    Some(Bytes::copy_from_slice(id))
-}
-
-/// As [`Elements::optional`], for the older parser.
-#[allow(clippy::option_option, reason = "absent and malformed are different things")]
-fn optional<'a>(elements: &mut Elements<'a>, tag: u8) -> Option<Option<Elements<'a>>> {
-    if elements.begins_readably() { elements.optional(tag) } else { None }
+    let id = identifier.older_optional(KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);
+    identifier.older_optional(ISSUER)?;
+    // Fabric declares the serial number as a structure that cannot be filled: a real one is passed over, a constructed one fails.
+    identifier.older_optional(CONSTRUCTED_SERIAL)?.is_none().then(|| Bytes::copy_from_slice(id))
 }
 
 const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1d, 35];
 const KEY_IDENTIFIER: u8 = 0x80;
 const ISSUER: u8 = 0x81;
-const SERIAL_NUMBER: u8 = 0x82;
+const CONSTRUCTED_SERIAL: u8 = 0xa2;
 const EXPLICIT_0: u8 = 0xa0;
 const PEM_PREFIX: &[u8] = b"-----BEGIN X509 CRL";
 const LIST_LABEL: &[u8] = b"X509 CRL";

@@ -69,7 +69,8 @@ pub(crate) fn strip_leading_zeros(magnitude: &[u8]) -> &[u8] {
     &magnitude[first..]
 }
 
-fn read_length(input: &[u8]) -> Option<(usize, &[u8])> {
+/// A length in its shortest form, and what follows it.
+pub(crate) fn read_length(input: &[u8]) -> Option<(usize, &[u8])> {
     let (&first, rest) = input.split_first()?;
     if first < 0x80 {
         return Some((usize::from(first), rest));

@@ -1,6 +1,9 @@
 //! Elements of DER one behind the other, each read as strictly as Go's certificate parser reads it, and no more strictly: peers judge by that parser.
 //!
 //! What stands behind the last field that is asked for is not looked at. Where Go does look, the caller asks [`Elements::is_empty`].
+//!
+//! Revocation lists, parameters of RSA-PSS and certificates that are sanitised go through Go's older parser, `encoding/asn1`. Where that differs,
+//! a method's name begins with `older`.
 
 use crate::der::{self, Element};
 
@@ -33,11 +36,6 @@ impl<'a> Elements<'a> {
         self.0.first() == Some(&tag)
     }
 
-    /// Can Go's older parser tell what comes next? Before it finds that an optional field is absent, it reads the header of what is there.
-    pub(crate) fn begins_readably(self) -> bool {
-        self.0.is_empty() || has_readable_header(self.0)
-    }
-
     /// The next element, whatever it is.
     pub(crate) fn any(&mut self) -> Option<Element<'a>> {
         let element = der::read(self.0)?;
@@ -59,6 +57,43 @@ impl<'a> Elements<'a> {
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub(crate) fn optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }
+    }
+
+    /// The whole next element, whose tag may have several octets.
+    pub(crate) fn older_any(&mut self) -> Option<&'a [u8]> {
+        let (length, behind) = older_header(self.0)?;
+        let (raw, rest) = self.0.split_at_checked(self.0.len() - behind.len() + length)?;
+        self.0 = rest;
+        Some(raw)
+    }
+
+    /// As [`Self::optional`], but the header of whatever stands there has to be readable.
+    #[allow(clippy::option_option, reason = "absent and malformed are different things")]
+    pub(crate) fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
+        if !self.is_empty() {
+            older_header(self.0)?;
+        }
+        self.optional(tag)
+    }
+
+    /// What is in an optional element of the kind `inner` under the explicit tag `outer`. The outer length only has to be more than zero, and
+    /// no header may be the last thing in the input, whatever its tag.
+    #[allow(clippy::option_option, reason = "absent and malformed are different things")]
+    pub(crate) fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
+        let Some(&tag) = self.0.first() else { return Some(None) };
+        let (length, behind) = older_header(self.0)?;
+        if behind.is_empty() || length == 0 && tag | CONSTRUCTED == outer {
+            return None;
+        }
+        if tag != outer {
+            return Some(None);
+        }
+        let mut behind = Self(behind);
+        let found = behind.older_optional(inner)?;
+        if found.is_some() {
+            *self = behind;
+        }
+        Some(found)
     }
 
     /// The octets of an integer in its shortest form.
@@ -112,23 +147,15 @@ impl<'a> Bits<'a> {
     }
 }
 
-fn has_readable_header(input: &[u8]) -> bool {
-    let after_tag = match input {
-        [tag, rest @ ..] if tag & 0x1f != 0x1f => rest,
-        // Numbers from 31 on stand behind the first octet.
-        [_, first @ 0x1f..=0x7f, rest @ ..] if *first < 0x80 => rest,
-        [_, 0x81..=0xff, rest @ ..] => {
-            let octets = rest.iter().take_while(|octet| **octet & 0x80 != 0).count();
-            rest.get(octets + 1..).filter(|_| octets < 4).unwrap_or_default()
-        }
-        _ => return false,
-    };
-    match after_tag {
-        [0..=0x7f, ..] => true,
-        [0x81, length, ..] => *length >= 0x80,
-        [0x82..=0x84, first, ..] => *first != 0,
-        _ => false,
+/// The length that a header names, and what stands behind the header.
+fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
+    let (tag, mut rest) = input.split_first()?;
+    if tag & 0x1f == 0x1f {
+        // Numbers from 31 on follow, written as a component of an identifier is.
+        let (number, behind) = rest.split_at(rest.iter().position(|octet| octet & 0x80 == 0)? + 1);
+        rest = (is_oid(number) && number[0] >= 0x1f).then_some(behind)?;
     }
+    der::read_length(rest).filter(|(length, _)| *length < 1 << 31)
 }
 
 /// The content of an integer, if it could not be shorter.
@@ -161,6 +188,7 @@ pub(crate) fn is_oid(content: &[u8]) -> bool {
     !content.is_empty() && value.is_none()
 }
 
+const CONSTRUCTED: u8 = 0x20;
 pub(crate) const BOOLEAN: u8 = 0x01;
 pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OBJECT_IDENTIFIER: u8 = 0x06;

@@ -99,7 +99,7 @@ pub(crate) fn is_legible_in_list(mut name: Elements<'_>) -> bool {
 
 fn check_value(mut attribute: Elements<'_>) -> Option<()> {
     let mut same = attribute;
-    let value = attribute.any()?;
+    let Some(value) = der::read(attribute.older_any()?) else { return Some(()) };
     match value.tag {
         UTF8_STRING | NUMERIC_STRING | PRINTABLE_STRING | T61_STRING | IA5_STRING | BMP_STRING => {
             text(value.tag, value.content).map(drop)

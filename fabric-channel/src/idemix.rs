@@ -4,12 +4,12 @@
 //! they cannot set up. So what cannot be right by its form is refused, and a definition that is new on a channel is not ordered
 //! (`transition.rs`).
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use prost::Message;
 
 use crate::msp::MspVersion;
+use crate::pem_block;
+use crate::public_key::{KeyAlgorithm, PublicKey};
 
 /// The name of the MSP that a definition sets up. None if Fabric cannot set it up.
 pub(crate) fn name_of(definition: &Bytes, version: MspVersion) -> Option<String> {
@@ -18,10 +18,9 @@ pub(crate) fn name_of(definition: &Bytes, version: MspVersion) -> Option<String>
     }
     let definition = Definition::decode(definition.clone()).ok()?;
     let key = IssuerKey::decode(definition.issuer_key).ok()?;
-    let names: BTreeSet<&str> = key.attributes.iter().map(String::as_str).collect();
-    let is_whole =
-        names == ATTRIBUTES.into() && key.attributes.len() == names.len() && key.attribute_points.len() == names.len();
-    (is_whole && !key.hash.is_empty()).then_some(definition.name)
+    let revocation_key = PublicKey::from_spki(&pem_block::first_block(&definition.revocation_key)?).ok()?;
+    let is_whole = key.attributes == ATTRIBUTES && key.attribute_points.len() >= ATTRIBUTES.len();
+    (is_whole && matches!(revocation_key.algorithm(), KeyAlgorithm::Ecdsa(_))).then_some(definition.name)
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -30,6 +29,8 @@ struct Definition {
     name: String,
     #[prost(bytes = "bytes", tag = "2")]
     issuer_key: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    revocation_key: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -38,9 +39,7 @@ struct IssuerKey {
     attributes: Vec<String>,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     attribute_points: Vec<Bytes>,
-    #[prost(bytes = "bytes", tag = "10")]
-    hash: Bytes,
 }
 
-/// What Fabric's credentials are about.
-const ATTRIBUTES: [&str; 4] = ["EnrollmentID", "OU", "RevocationHandle", "Role"];
+/// What Fabric's credentials are about, in the order that it demands.
+const ATTRIBUTES: [&str; 4] = ["OU", "Role", "EnrollmentID", "RevocationHandle"];

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::alternative_names::{AlternativeNames, ascii, is_domain};
 use crate::der;
 use crate::der_elements::Elements;
+use crate::networks::{Network, Networks};
 
 /// What an authority permits and excludes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,8 +21,7 @@ struct Subtrees {
     dns: Vec<String>,
     emails: Vec<String>,
     uris: Vec<String>,
-    /// Addresses, each with its mask behind it.
-    addresses: Vec<Bytes>,
+    networks: Networks,
 }
 
 impl NameConstraints {
@@ -39,11 +39,6 @@ impl NameConstraints {
         read.permitted = Subtrees::read(permitted, &mut read.has_others)?;
         read.excluded = Subtrees::read(excluded, &mut read.has_others)?;
         Some(read)
-    }
-
-    /// Do they constrain names of a kind that is evaluated?
-    pub(crate) fn constrain_anything(&self) -> bool {
-        [&self.permitted, &self.excluded].iter().any(|subtrees| **subtrees != Subtrees::default())
     }
 
     /// May a certificate below this authority have these names?
@@ -66,13 +61,18 @@ impl NameConstraints {
             None => false,
         };
         let email = |email: &String| match Mailbox::read(email) {
-            Some(mailbox) => may(&permitted.emails, &excluded.emails, &|base| mailbox.is_in(base)),
+            Some(mailbox) => {
+                may(&permitted.emails, &excluded.emails, &|base| mailbox.is_in(base))
+                    && !excluded
+                        .emails
+                        .iter()
+                        .any(|base| !base.contains('@') && is_parent_of_wildcard(mailbox.domain, base))
+            }
             None => false,
         };
         let address = |address: &Bytes| {
-            let is_in = |network: &Bytes| is_in_network(address, network);
-            (permitted.addresses.is_empty() || permitted.addresses.iter().any(is_in))
-                && !excluded.addresses.iter().any(is_in)
+            (permitted.networks.is_empty() || permitted.networks.contain(address))
+                && !excluded.networks.contain(address)
         };
         names.dns.iter().all(dns)
             && names.uri_hosts.iter().all(uri)
@@ -84,6 +84,7 @@ impl NameConstraints {
 impl Subtrees {
     fn read(list: Option<Elements<'_>>, has_others: &mut bool) -> Option<Self> {
         let (mut list, mut read) = (list.unwrap_or(Elements::new(&[])), Self::default());
+        let mut networks = Vec::new();
         while !list.is_empty() {
             let base = list.inside(der::SEQUENCE)?.any()?;
             let domain = |text: &str| !text.ends_with('.') && is_domain(text.strip_prefix('.').unwrap_or(text));
@@ -98,27 +99,12 @@ impl Subtrees {
                     let is_fine = |text: &&str| text.parse::<std::net::IpAddr>().is_err() && domain(text);
                     read.uris.push(ascii(base.content).filter(is_fine)?.to_owned());
                 }
-                ADDRESS => {
-                    let is_network = matches!(base.content.len(), 8 | 32)
-                        && is_mask(base.content.split_at(base.content.len() / 2).1);
-                    read.addresses.push(is_network.then(|| Bytes::copy_from_slice(base.content))?);
-                }
+                ADDRESS => networks.push(Network::read(base.content)?),
                 _ => *has_others = true,
             }
         }
-        Some(read)
+        Some(Self { networks: Networks::new(networks), ..read })
     }
-}
-
-/// Ones, and zeros behind them.
-fn is_mask(mask: &[u8]) -> bool {
-    let mut rest = mask.iter().skip_while(|octet| **octet == 0xff);
-    rest.next().is_none_or(|octet| octet.leading_ones() + octet.trailing_zeros() >= 8) && rest.all(|octet| *octet == 0)
-}
-
-fn is_in_network(address: &[u8], network: &[u8]) -> bool {
-    let (base, mask) = network.split_at(network.len() / 2);
-    address.len() == base.len() && address.iter().zip(base).zip(mask).all(|((it, base), mask)| it & mask == base & mask)
 }
 
 /// True if `name` is `base` or one of its subdomains; a base with a leading dot needs at least one more label.
@@ -141,9 +127,12 @@ fn is_parent_of_wildcard(name: &str, base: &str) -> bool {
 
 /// Without its port. None for addresses and where there is no host: these cannot be judged.
 fn domain_of_host(host: &str) -> Option<&str> {
-    let domain = if host.ends_with(']') { host } else { host.rsplit_once(':').map_or(host, |(domain, _)| domain) };
-    let is_address = domain.starts_with('[') || domain.parse::<std::net::IpAddr>().is_ok();
-    (!domain.is_empty() && !is_address).then_some(domain)
+    let domain = match host.rsplit_once(':') {
+        Some((domain, _)) if domain.contains([':', '[', ']']) => return None,
+        Some((domain, _)) => domain,
+        None => host,
+    };
+    (!host.is_empty() && is_domain(domain) && domain.parse::<std::net::IpAddr>().is_err()).then_some(domain)
 }
 
 /// An address of electronic mail, as RFC 2821 writes it.
@@ -229,11 +218,5 @@ mod tests {
         for wrong in ["", "a", "@a", ".a@b", "a..b@c", "a@b..c", "\"a@b"] {
             assert_eq!(read(wrong), None, "{wrong}");
         }
-    }
-
-    #[test]
-    fn masks_are_ones_before_zeros() {
-        assert!(is_mask(&[0xff, 0xf0, 0, 0]) && is_mask(&[0; 4]) && is_mask(&[0xff; 4]));
-        assert!(!is_mask(&[0xff, 0xf1, 0, 0]) && !is_mask(&[0xf0, 1, 0, 0]) && !is_mask(&[0, 0xff, 0, 0]));
     }
 }

@@ -13,13 +13,14 @@ use aws_lc_rs::signature::{self, ParsedPublicKey, UnparsedPublicKey, Verificatio
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::der::{self, Element};
-use crate::der_elements::{Elements, number};
+use crate::der;
+use crate::der_elements::Elements;
 use crate::directory_name::dotted;
 use crate::ecdsa_signature::{Curve, EcdsaSignature};
 use crate::frequent_keys::FrequentKey;
 use crate::p224_key::P224Key;
 use crate::prepared_key::{self, Claim};
+use crate::rsa_key::RsaKey;
 use crate::second_opinion::TABLES;
 
 /// A public key and the bytes it was read from. Cloning is cheap.
@@ -54,12 +55,8 @@ pub enum KeyAlgorithm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SignatureAlgorithm {
     Ecdsa(Hash),
-    /// Counts in revocation lists only.
-    EcdsaSha1,
     Ed25519,
     RsaPkcs1(Hash),
-    /// Counts in revocation lists only.
-    RsaSha1,
     RsaPss(Hash),
     /// Known to be refused or not known at all.
     Unsupported,
@@ -67,6 +64,8 @@ pub(crate) enum SignatureAlgorithm {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hash {
+    /// Counts in revocation lists only.
+    Sha1,
     Sha256,
     Sha384,
     Sha512,
@@ -111,9 +110,16 @@ pub enum SignatureError {
     Unsupported,
 }
 
+impl SignatureAlgorithm {
+    pub(crate) fn is_over_sha1(self) -> bool {
+        matches!(self, Self::Ecdsa(Hash::Sha1) | Self::RsaPkcs1(Hash::Sha1))
+    }
+}
+
 impl Hash {
     fn algorithm(self) -> &'static digest::Algorithm {
         match self {
+            Self::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
             Self::Sha256 => &digest::SHA256,
             Self::Sha384 => &digest::SHA384,
             Self::Sha512 => &digest::SHA512,
@@ -130,16 +136,13 @@ impl PublicKey {
         let parameters = optional_element(identifier).ok_or(KeyError::Malformed)?;
         let key_octets = parts.bits().ok_or(KeyError::Malformed)?.right_aligned().into_owned();
         let algorithm = key_algorithm_of(oid, parameters)?;
-        let is_whole = match algorithm {
+        let key_octets = match algorithm {
             // Compressed points are legal for the library and refused by Go.
-            KeyAlgorithm::Ecdsa(_) => key_octets.first() == Some(&UNCOMPRESSED_POINT),
-            KeyAlgorithm::Ed25519 => key_octets.len() == 32,
-            KeyAlgorithm::Rsa => is_rsa_key(&key_octets),
+            KeyAlgorithm::Ecdsa(_) => (key_octets.first() == Some(&UNCOMPRESSED_POINT)).then_some(key_octets),
+            KeyAlgorithm::Ed25519 => (key_octets.len() == 32).then_some(key_octets),
+            KeyAlgorithm::Rsa => RsaKey::read(&key_octets).map(RsaKey::encode),
         };
-        if !is_whole {
-            return Err(KeyError::Malformed);
-        }
-        let key_octets = Bytes::from(key_octets);
+        let key_octets = Bytes::from(key_octets.ok_or(KeyError::Malformed)?);
         let fabric_key = match fabric_verification_of(algorithm) {
             Some(verification) => {
                 Some(ParsedPublicKey::new(verification, &key_octets).map_err(|_| KeyError::Malformed)?)
@@ -233,14 +236,36 @@ impl PublicKey {
         })
     }
 
+    /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
+    pub(crate) fn cannot_judge(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
+        let bits_min = match (self.0.algorithm, algorithm) {
+            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_misspelled_point(&self.0.key_octets),
+            (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPss(_) | SignatureAlgorithm::RsaPkcs1(Hash::Sha384)) => 2048,
+            (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPkcs1(_)) => 1024,
+            _ => return false,
+        };
+        RsaKey::read(&self.0.key_octets)
+            .is_some_and(|key| key.could_make(signature) && !(bits_min..=8192).contains(&key.bits()))
+    }
+
     /// Verifies the signature over a certificate or a revocation list.
     pub(crate) fn has_signed(&self, algorithm: SignatureAlgorithm, to_be_signed: &[u8], signature: &[u8]) -> bool {
         if let (Some(key), SignatureAlgorithm::Ecdsa(hash)) = (&self.0.p224, algorithm) {
             let digest = digest::digest(hash.algorithm(), to_be_signed);
-            return EcdsaSignature::parse(signature).is_some_and(|parsed| key.verifies(digest.as_ref(), &parsed));
+            // Unlike in Fabric's own signatures, nothing may follow the two integers.
+            let parsed = EcdsaSignature::parse(signature).filter(|parsed| parsed.encode() == signature);
+            return parsed.is_some_and(|parsed| key.verifies(digest.as_ref(), &parsed));
         }
         let kind = self.0.algorithm;
-        if kind == KeyAlgorithm::Rsa && !has_usual_exponent(&self.0.key_octets) {
+        if let (KeyAlgorithm::Ecdsa(_), SignatureAlgorithm::Ecdsa(Hash::Sha1), Some(key)) =
+            (kind, algorithm, &self.0.fabric_key)
+        {
+            // The library has SHA-1 for some curves only. To ECDSA a digest is a number, which zeros in front do not change.
+            let padded = [&[0; 12], digest::digest(Hash::Sha1.algorithm(), to_be_signed).as_ref()].concat();
+            let digest = Digest::import_less_safe(&padded, &digest::SHA256);
+            return digest.is_ok_and(|digest| key.verify_digest_sig(&digest, signature).is_ok());
+        }
+        if kind == KeyAlgorithm::Rsa && !RsaKey::read(&self.0.key_octets).is_some_and(|key| key.could_make(signature)) {
             return false;
         }
         let Some(verification) = certificate_verification_of(kind, algorithm) else {
@@ -318,18 +343,31 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// Reads what is in the algorithm identifier of a certificate's or revocation list's signature. None if it is malformed.
+/// Reads what is in the algorithm identifier of a certificate's signature. None if it is malformed.
 pub(crate) fn signature_algorithm_of(identifier: &[u8]) -> Option<SignatureAlgorithm> {
     let mut identifier = Elements::new(identifier);
+    Some(signature_algorithm(identifier.oid()?, optional_element(identifier)?))
+}
+
+/// The same in a revocation list.
+pub(crate) fn signature_algorithm_in_list(identifier: &[u8]) -> Option<SignatureAlgorithm> {
+    older_identifier(Elements::new(identifier)).map(|(oid, parameters)| signature_algorithm(oid, parameters))
+}
+
+/// An algorithm and its parameters, as Go's older parser reads them.
+fn older_identifier(mut identifier: Elements<'_>) -> Option<(&[u8], Option<&[u8]>)> {
     let oid = identifier.oid()?;
-    let parameters = optional_element(identifier)?;
-    Some(match oid {
-        ECDSA_SHA1 => SignatureAlgorithm::EcdsaSha1,
+    Some((oid, if identifier.is_empty() { None } else { Some(identifier.older_any()?) }))
+}
+
+fn signature_algorithm(oid: &[u8], parameters: Option<&[u8]>) -> SignatureAlgorithm {
+    match oid {
+        ECDSA_SHA1 => SignatureAlgorithm::Ecdsa(Hash::Sha1),
         ECDSA_SHA256 => SignatureAlgorithm::Ecdsa(Hash::Sha256),
         ECDSA_SHA384 => SignatureAlgorithm::Ecdsa(Hash::Sha384),
         ECDSA_SHA512 => SignatureAlgorithm::Ecdsa(Hash::Sha512),
         ED25519 if parameters.is_none() => SignatureAlgorithm::Ed25519,
-        RSA_SHA1 => SignatureAlgorithm::RsaSha1,
+        RSA_SHA1 | RSA_SHA1_OF_ISO => SignatureAlgorithm::RsaPkcs1(Hash::Sha1),
         RSA_SHA256 => SignatureAlgorithm::RsaPkcs1(Hash::Sha256),
         RSA_SHA384 => SignatureAlgorithm::RsaPkcs1(Hash::Sha384),
         RSA_SHA512 => SignatureAlgorithm::RsaPkcs1(Hash::Sha512),
@@ -338,7 +376,7 @@ pub(crate) fn signature_algorithm_of(identifier: &[u8]) -> Option<SignatureAlgor
             None => SignatureAlgorithm::Unsupported,
         },
         _ => SignatureAlgorithm::Unsupported,
-    })
+    }
 }
 
 /// The next element, if there is one. None if it is malformed.
@@ -350,26 +388,13 @@ fn optional_element(mut elements: Elements<'_>) -> Option<Option<&[u8]>> {
 /// One hash for message and mask, and a salt as long as it.
 fn pss_hash_of(parameters: &[u8]) -> Option<Hash> {
     let mut parameters = Elements::new(parameters).inside(der::SEQUENCE)?;
-    let hash = hash_of(Elements::new(only(parameters.inside(0xa0)?)?.raw).inside(der::SEQUENCE)?)?;
-    let mut mask = Elements::new(only(parameters.inside(0xa1)?)?.raw).inside(der::SEQUENCE)?;
+    let hash = hash_of(parameters.older_explicit(0xa0, der::SEQUENCE)??)?;
+    let mut mask = parameters.older_explicit(0xa1, der::SEQUENCE)??;
     let is_usual = mask.oid()? == MGF1 && hash_of(mask.inside(der::SEQUENCE)?)? == hash;
-    let salt = number(Elements::new(only(parameters.inside(0xa2)?)?.raw).integer()?)?;
-    let trailer = match parameters.optional(0xa3)? {
-        Some(mut trailer) => number(trailer.integer()?)?,
-        None => 1,
-    };
-    let length = match hash {
-        Hash::Sha256 => 32,
-        Hash::Sha384 => 48,
-        Hash::Sha512 => 64,
-    };
-    (is_usual && salt == length && trailer == 1).then_some(hash)
-}
-
-/// The one element inside of an explicit tag.
-fn only(mut explicit: Elements<'_>) -> Option<Element<'_>> {
-    let element = explicit.any()?;
-    explicit.is_empty().then_some(element)
+    let salt = parameters.older_explicit(0xa2, der::INTEGER)??.rest();
+    let trailer = parameters.older_explicit(0xa3, der::INTEGER)?;
+    let is_salt = salt == [hash.algorithm().output_len() as u8];
+    (is_usual && is_salt && trailer.is_none_or(|trailer| trailer.rest() == [1])).then_some(hash)
 }
 
 /// A hash without parameters, or with NULL for them.
@@ -404,23 +429,13 @@ fn curve_of(parameters: &[u8]) -> Result<Curve, KeyError> {
     }
 }
 
-/// A positive modulus and a positive exponent that fits.
-fn is_rsa_key(octets: &[u8]) -> bool {
-    let read = || {
-        let mut key = Elements::new(octets).inside(der::SEQUENCE)?;
-        let (modulus, exponent) = (key.integer()?, number(key.integer()?)?);
-        Some(modulus[0] & 0x80 == 0 && modulus != [0] && exponent > 0)
-    };
-    read().unwrap_or(false)
-}
-
-/// Go reads keys with larger exponents and verifies nothing with them.
-fn has_usual_exponent(octets: &[u8]) -> bool {
-    let exponent = Elements::new(octets).inside(der::SEQUENCE).and_then(|mut key| {
-        key.integer()?;
-        number(key.integer()?)
-    });
-    exponent.is_some_and(|exponent| (2..1 << 31).contains(&exponent))
+/// An Ed25519 point whose `y` is not below 2^255 - 19, or whose `x` is zero and has a sign. Go takes these, the library does not.
+fn is_misspelled_point(octets: &[u8]) -> bool {
+    match octets {
+        [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
+        [1, between @ .., 0x80] => between == [0; 30],
+        _ => false,
+    }
 }
 
 /// What verifies Fabric signatures under a kind of key.
@@ -451,6 +466,7 @@ fn certificate_verification_of(
         (KeyAlgorithm::Ecdsa(Curve::P521), Signed::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P521_SHA384_ASN1,
         (KeyAlgorithm::Ecdsa(Curve::P521), Signed::Ecdsa(Hash::Sha512)) => &signature::ECDSA_P521_SHA512_ASN1,
         (KeyAlgorithm::Ed25519, Signed::Ed25519) => &signature::ED25519,
+        (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha1)) => &signature::RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY,
         (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha256)) => {
             &signature::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY
         }
@@ -482,6 +498,7 @@ const ECDSA_SHA512: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4];
 const MGF1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 8];
 const RSA_PSS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 10];
 const RSA_SHA1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 5];
+const RSA_SHA1_OF_ISO: &[u8] = &[0x2b, 14, 3, 2, 29];
 const RSA_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11];
 const RSA_SHA384: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 12];
 const RSA_SHA512: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 13];

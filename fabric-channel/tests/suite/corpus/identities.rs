@@ -172,6 +172,7 @@ fn class_of_chain(error: &ChainError) -> &'static str {
         ChainError::NameConstraint => "name_constraint",
         ChainError::Policies => "policies",
         ChainError::Several(_) => "several_chains",
+        ChainError::Unverifiable => "unverifiable",
         ChainError::TooManyChecks => "too_many_checks",
     }
 }

@@ -4,6 +4,7 @@ pub mod blocks;
 pub mod cases;
 pub mod classes;
 pub mod config_updates;
+mod edges;
 pub mod folder;
 pub mod identities;
 pub mod json_lines;

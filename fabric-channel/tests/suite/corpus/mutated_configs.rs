@@ -9,12 +9,12 @@ use fabric_channel::{
     BlockVerifier, Bundle, Certificate, ChannelConfig, ConfigChange, ExpiryCheck, filters, go_duration, join_block,
 };
 use fabric_proto::common::{self, Block, BlockHeader};
-use fabric_proto::{Envelope, etcdraft, go, msp, orderer, protos, smartbft};
+use fabric_proto::{Envelope, etcdraft, go, msp, orderer, protos, smartbft, wire};
 use prost::{Message, Name};
 use serde_json::Value;
 
 use super::config_updates::NOW_UNIX_S;
-use super::mutations::{bytes, lines, text};
+use super::mutations::{REFUSED, bytes, explain, lines, text};
 use super::tally::{Outcome, Tally};
 
 /// Configurations by name, with the channels that they are of.
@@ -36,15 +36,10 @@ pub fn check_configs(cases: &[Value], tally: &mut Tally) {
             bases.insert(format!("@chain/{number}"), (channel, next));
         }
     }
-    for case in cases {
+    // Cutting is no rule of a channel: the crate of the cutter has a corpus of its own.
+    for case in cases.iter().filter(|case| text(case, "family") != "cutter") {
         let id = format!("{} {}", text(case, "id"), case["kind"]);
-        tally.case(&id, || {
-            let outcome = check_config(case, &bases);
-            let is_known = |error: &String, sign| error.contains(sign) || text(case, "kind").contains(sign);
-            let known =
-                outcome.as_ref().err().and_then(|error| STRICTER.iter().find(|(sign, _)| is_known(error, sign)));
-            known.map_or(outcome.clone(), |(_, why)| Ok(Outcome::Stricter(why)))
-        });
+        tally.case(&id, || check_config(case, &bases).or_else(|difference| explain(difference, text(case, "kind"))));
     }
 }
 
@@ -58,6 +53,7 @@ pub fn check_updates(cases: &[Value], tally: &mut Tally) {
                 _ => bundle.and_then(|bundle| change(&bundle, bytes(case, "envelope"))).map(drop),
             };
             compare(&verdict, text(case, "verdict") == "accepted", text(case, "why"))
+                .or_else(|difference| explain(difference, &case["kinds"].to_string()))
         });
     }
 }
@@ -66,7 +62,9 @@ fn check_config(case: &Value, bases: &Bases) -> Result<Outcome, String> {
     let (input, fabric, base) = (bytes(case, "input"), &case["fabric"], text(case, "base"));
     let named = || bases.get(base).ok_or(format!("no configuration {base}"));
     let verdict: Result<Option<Vec<u8>>, String> = match text(case, "family") {
-        "bundle" | "cert" | "msp" => bundle(base, &input).map(|bundle| Some(bundle.tree().encode())),
+        "bundle" | "cert" | "msp" => {
+            bundle(base, &input).map(|bundle| Some([bundle.tree().encode(), unknown_fields(&input)].concat()))
+        }
         "pki" => {
             let parts: Value = serde_json::from_slice(&input).map_err(|error| error.to_string())?;
             let bundle = bundle(base, &bytes(&parts, "config"));
@@ -87,7 +85,6 @@ fn check_config(case: &Value, bases: &Bases) -> Result<Outcome, String> {
             let is_same = hex::encode(header.hash()) == text(fabric, "result_sha256");
             return if is_same { Ok(Outcome::Passed) } else { Err("another hash".to_owned()) };
         }
-        "cutter" => return Ok(Outcome::Skipped("the crate of the cutter has cases of its own")),
         "compute" => {
             let current = tree(&named()?.1)?;
             tree(&input)
@@ -120,10 +117,21 @@ fn check_config(case: &Value, bases: &Bases) -> Result<Outcome, String> {
     compare(&verdict.map(drop), is_accepted, text(fabric, "error"))
 }
 
+/// Those of the outermost `Config`. Go writes them again, and no update carries them into the next configuration.
+fn unknown_fields(config: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    for field in wire::fields(config).flatten() {
+        if !matches!((field.number, field.varint(), field.content()), (1, Some(_), _) | (2, _, Some(_))) {
+            field.keep(&mut kept);
+        }
+    }
+    kept
+}
+
 fn compare(verdict: &Result<(), String>, is_accepted: bool, why: &str) -> Result<Outcome, String> {
     match verdict {
         Ok(()) if !is_accepted => Err(format!("accepted, though Fabric says: {why}")),
-        Err(error) if is_accepted => Err(format!("refused: {error}")),
+        Err(error) if is_accepted => Err(format!("{REFUSED}: {error}")),
         _ => Ok(Outcome::Passed),
     }
 }
@@ -173,21 +181,31 @@ fn decoded(name: &str, input: &[u8]) -> Result<(), String> {
     }
     let read = match name {
         "common.Block" => read::<Block>,
+        "common.BlockData" => read::<common::BlockData>,
         "common.BlockDataHashingStructure" => read::<common::BlockDataHashingStructure>,
         "common.BlockHeader" => read::<BlockHeader>,
+        "common.BlockMetadata" => read::<common::BlockMetadata>,
         "common.Capabilities" => read::<common::Capabilities>,
         "common.ChannelHeader" => read::<common::ChannelHeader>,
         "common.CombinedPrincipal" => read::<msp::CombinedPrincipal>,
         "common.Config" => read::<common::Config>,
         "common.ConfigEnvelope" => read::<common::ConfigEnvelope>,
+        "common.ConfigGroup" => read::<common::ConfigGroup>,
+        "common.ConfigPolicy" => read::<common::ConfigPolicy>,
         "common.ConfigSignature" => read::<common::ConfigSignature>,
         "common.ConfigUpdate" => read::<common::ConfigUpdate>,
         "common.ConfigUpdateEnvelope" => read::<common::ConfigUpdateEnvelope>,
+        "common.ConfigValue" => read::<common::ConfigValue>,
+        "common.Consenter" => read::<common::Consenter>,
         "common.Consortium" => read::<common::Consortium>,
         "common.Envelope" => read::<common::Envelope>,
         "common.HashingAlgorithm" => read::<common::HashingAlgorithm>,
         "common.Header" => read::<common::Header>,
         "common.IdentifierHeader" => read::<common::IdentifierHeader>,
+        "common.ImplicitMetaPolicy" => read::<common::ImplicitMetaPolicy>,
+        "common.LastConfig" => read::<common::LastConfig>,
+        "common.MSPIdentityAnonymity" => read::<msp::MspIdentityAnonymity>,
+        "common.MSPPrincipal" => read::<msp::MspPrincipal>,
         "common.MSPRole" => read::<msp::MspRole>,
         "common.Metadata" => read::<common::Metadata>,
         "common.MetadataSignature" => read::<common::MetadataSignature>,
@@ -196,28 +214,31 @@ fn decoded(name: &str, input: &[u8]) -> Result<(), String> {
         "common.Orderers" => read::<common::Orderers>,
         "common.OrganizationUnit" => read::<msp::OrganizationUnit>,
         "common.Payload" => read::<common::Payload>,
+        "common.Policy" => read::<common::Policy>,
         "common.SignatureHeader" => read::<common::SignatureHeader>,
+        "common.SignaturePolicy" => read::<common::SignaturePolicy>,
         "common.SignaturePolicyEnvelope" => read::<common::SignaturePolicyEnvelope>,
+        "etcdraft.BlockMetadata" => read::<etcdraft::BlockMetadata>,
         "etcdraft.ConfigMetadata" => read::<etcdraft::ConfigMetadata>,
+        "etcdraft.Consenter" => read::<etcdraft::Consenter>,
+        "etcdraft.Options" => read::<etcdraft::Options>,
+        "msp.FabricCryptoConfig" => read::<msp::FabricCryptoConfig>,
         "msp.FabricMSPConfig" => read::<msp::FabricMspConfig>,
+        "msp.FabricNodeOUs" => read::<msp::FabricNodeOUs>,
+        "msp.FabricOUIdentifier" => read::<msp::FabricOuIdentifier>,
         "msp.MSPConfig" => read::<msp::MspConfig>,
         "msp.SerializedIdentity" => read::<msp::SerializedIdentity>,
         "orderer.BatchSize" => read::<orderer::BatchSize>,
+        "orderer.BatchTimeout" => read::<orderer::BatchTimeout>,
+        "orderer.ChannelRestrictions" => read::<orderer::ChannelRestrictions>,
         "orderer.ConsensusType" => read::<orderer::ConsensusType>,
         "orderer.KafkaBrokers" => read::<orderer::KafkaBrokers>,
+        "orderer.SeekInfo" => read::<orderer::SeekInfo>,
+        "orderer.SeekPosition" => read::<orderer::SeekPosition>,
         "orderer.smartbft.Options" => read::<smartbft::Options>,
         "protos.ACLs" => read::<protos::Acls>,
+        "protos.AnchorPeers" => read::<protos::AnchorPeers>,
         _ => return Err(format!("messages of type {name} are not read here")),
     };
     read(input)
 }
-
-/// What is refused here and not by Fabric, by words in the error or in the kind of the case.
-const STRICTER: [(&str, &str); 6] = [
-    ("nested deeper", "messages nest at most 100 deep"),
-    ("the duration -2^63", "no setting takes a negative duration"),
-    ("must be positive", "no setting takes a negative duration"),
-    ("new definitions of Idemix MSPs", "whether peers can set up an Idemix MSP is not known here"),
-    ("key algorithm that Go does not know", "a TLS root needs a key of a kind that is known"),
-    ("unknown fields of the outermost Config", "they are kept, and peers drop them"),
-];

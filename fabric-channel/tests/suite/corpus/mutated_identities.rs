@@ -8,38 +8,34 @@ use fabric_proto::msp::MspPrincipal;
 use serde_json::Value;
 
 use super::identities::version;
-use super::mutations::{bytes, elements, text};
+use super::mutations::{REFUSED, bytes, elements, explain, text};
 use super::tally::{Outcome, Tally};
 
 pub fn check(cases: &[Value], tally: &mut Tally) {
     for case in cases {
         let id = format!("{}/{} {}", text(case, "family"), text(case, "name"), case["kinds"]);
-        let kinds: Vec<&str> = elements(case, "kinds").filter_map(Value::as_str).collect();
-        let stricter = STRICTER.iter().find(|(kind, _)| kinds.contains(kind));
-        tally.case(&id, || match (check_case(case), stricter) {
-            (Err(_), Some((_, why))) => Ok(Outcome::Stricter(why)),
-            (outcome, _) => outcome,
-        });
+        tally.case(&id, || check_case(case));
     }
 }
 
-fn check_case(case: &Value) -> Result<Outcome, String> {
+pub fn check_case(case: &Value) -> Result<Outcome, String> {
+    let kinds = case["kinds"].to_string();
     let verdict = text(case, "setup");
     let msps = match set_up(case) {
         Ok(msps) if verdict == "ok" => msps,
         Ok(_) => return Err(format!("set up, though Fabric says: {}", text(case, "why"))),
         Err(_) if verdict != "ok" => return Ok(Outcome::Passed),
-        Err(error) => return Err(format!("not set up: {error}")),
+        Err(error) => return explain(format!("{REFUSED}: {error}"), &kinds),
     };
     let principals: Vec<Vec<u8>> =
         elements(case, "principals").map(|it| hex::decode(it.as_str().unwrap()).unwrap()).collect();
-    for (number, identity) in elements(case, "ids").enumerate() {
-        check_identity(identity, &principals, &msps).map_err(|error| format!("identity {number}: {error}"))?;
-    }
-    for (number, policy) in elements(case, "policies").enumerate() {
-        check_policy(policy, &msps).map_err(|error| format!("policy {number}: {error}"))?;
-    }
-    Ok(Outcome::Passed)
+    let identities = elements(case, "ids").enumerate().filter_map(|(number, identity)| {
+        check_identity(identity, &principals, &msps).err().map(|error| format!("identity {number}: {error}"))
+    });
+    let policies = elements(case, "policies").enumerate().filter_map(|(number, policy)| {
+        check_policy(policy, &msps).err().map(|error| format!("policy {number}: {error}"))
+    });
+    identities.chain(policies).try_fold(Outcome::Passed, |_, difference| explain(difference, &kinds))
 }
 
 fn set_up(case: &Value) -> Result<Msps, String> {
@@ -55,14 +51,19 @@ fn check_identity(case: &Value, principals: &[Vec<u8>], msps: &Msps) -> Result<(
     let (verdict, why) = (text(case, "verdict"), text(case, "why"));
     let identity = match msps.deserialise(&bytes(case, "id")) {
         Ok(identity) => identity,
-        Err(_) if verdict == "unreadable" => return Ok(()),
-        Err(error) => return Err(format!("{error}, though {verdict}")),
+        Err(_) if matches!(verdict, "unreadable" | "panic") => return Ok(()),
+        Err(error) => return Err(format!("{REFUSED}: {error}, though {verdict}")),
     };
     if verdict == "unreadable" {
         return Err(format!("read, though Fabric says: {why}"));
     }
-    if identity.validity().is_ok() != (verdict == "valid") {
-        return Err(format!("{:?}, though {verdict}: {why}", identity.validity()));
+    let has_chain_in_fabric = elements(case, "units").next().is_some();
+    match identity.validity() {
+        Ok(()) if verdict != "valid" => return Err(format!("valid, though Fabric says: {why}")),
+        Err(error) if verdict == "valid" || has_chain_in_fabric && identity.units().is_empty() => {
+            return Err(format!("{REFUSED}: {error}"));
+        }
+        _ => {}
     }
     for (what, holds) in [
         (
@@ -85,7 +86,8 @@ fn check_identity(case: &Value, principals: &[Vec<u8>], msps: &Msps) -> Result<(
             .map(|it| Principal::compile(&it, msps).is_satisfied_by(&identity));
         let found = satisfied.map_or('-', |is_satisfied| if is_satisfied { '1' } else { '0' });
         if found != expected {
-            return Err(format!("{found} instead of {expected} for principal {position}: {}", hex::encode(principal)));
+            let how = if expected == '1' { REFUSED } else { "differs" };
+            return Err(format!("{how}: {found} instead of {expected} for principal {position}"));
         }
     }
     for signature in elements(case, "sigs") {
@@ -126,12 +128,6 @@ fn check_policy(case: &Value, msps: &Msps) -> Result<(), String> {
     if found == expected || expected == "panic" && found != "yes" {
         return Ok(());
     }
-    Err(format!("{satisfied:?} instead of {expected}: {}", text(case, "why")))
+    let how = if found == "refused" || expected == "yes" { REFUSED } else { "differs" };
+    Err(format!("{how}: {satisfied:?} instead of {expected}: {}", text(case, "why")))
 }
-
-/// What is refused here and not by Fabric, by the kind of the case.
-const STRICTER: [(&str, &str); 3] = [
-    ("R-rsa-1024", "no signature of SHA-384 under an RSA key of less than 2,048 bits is verified"),
-    ("R-tls-key-kind", "a TLS root needs a key of a kind that is known"),
-    ("R-depth", "messages nest at most 100 deep"),
-];

@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::folder;
-use super::tally::Tally;
+use super::tally::{Outcome, Tally};
 
 /// Checks a corpus line by line, with the published ones if there are any, and otherwise with the packed copy.
 pub fn run(name: &str, check: impl Fn(&[Value], &mut Tally)) {
@@ -42,7 +42,7 @@ pub fn is_mutation(line: &str) -> bool {
 }
 
 /// The lines of a packed file.
-fn packed(name: &str) -> Vec<(String, String)> {
+pub fn packed(name: &str) -> Vec<(String, String)> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/corpus/{name}.jsonl.zst"));
     let compressed = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let mut text = String::new();
@@ -61,3 +61,26 @@ pub fn bytes(value: &Value, field: &str) -> Vec<u8> {
 pub fn elements<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
     value[field].as_array().into_iter().flatten()
 }
+
+/// The outcome of a case that differs. Only a refusal can be on purpose, and it is known by words in our error or in the kind of the case.
+pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
+    let known = STRICTER.iter().find(|(sign, _)| difference.contains(sign) || kind.contains(sign));
+    known.filter(|_| difference.contains(REFUSED)).map(|(_, why)| Outcome::Stricter(why)).ok_or(difference)
+}
+
+/// Marks a difference in which Fabric takes more than we do.
+pub const REFUSED: &str = "refused here alone";
+
+/// `docs/identities.md` has the reasons at length.
+const STRICTER: [(&str, &str); 9] = [
+    ("nested deeper", "nesting is bounded"),
+    ("recursion limit", "nesting is bounded"),
+    ("R-depth", "nesting is bounded"),
+    ("duration \"-", "no setting takes a negative duration"),
+    ("new definitions of Idemix MSPs", "whether peers can set up an Idemix MSP is not known here"),
+    ("public key algorithm 0.", KEY_KIND),
+    ("public key algorithm 1.", KEY_KIND),
+    ("public key algorithm 2.", KEY_KIND),
+    ("cannot be checked", "the library does not verify with every RSA and Ed25519 key"),
+];
+const KEY_KIND: &str = "a certificate needs a key of a kind that is known";

@@ -1,0 +1,37 @@
+//! The two numbers of an RSA key. Go reads more keys than it verifies with, and more spellings of one than the library does.
+
+use crate::der;
+use crate::der_elements::{Elements, number};
+
+/// Both numbers are positive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RsaKey<'a> {
+    /// Big-endian, without leading zeros.
+    modulus: &'a [u8],
+    exponent: i64,
+}
+
+impl<'a> RsaKey<'a> {
+    /// Reads the form of PKCS #1. What follows the exponent is not looked at.
+    pub(crate) fn read(octets: &'a [u8]) -> Option<Self> {
+        let mut key = Elements::new(octets).inside(der::SEQUENCE)?;
+        let (modulus, exponent) = (key.integer()?, number(key.integer()?)?);
+        let are_positive = modulus[0] & 0x80 == 0 && modulus != [0] && exponent > 0;
+        are_positive.then(|| Self { modulus: der::strip_leading_zeros(modulus), exponent })
+    }
+
+    /// The one spelling that the library takes.
+    pub(crate) fn encode(self) -> Vec<u8> {
+        der::write(der::SEQUENCE, &[self.modulus, &self.exponent.to_be_bytes()].map(der::write_unsigned).concat())
+    }
+
+    pub(crate) fn bits(self) -> usize {
+        8 * self.modulus.len() - self.modulus[0].leading_zeros() as usize
+    }
+
+    /// False if Go refuses this signature before it computes anything.
+    pub(crate) fn could_make(self, signature: &[u8]) -> bool {
+        let are_odd = self.exponent % 2 == 1 && self.modulus.last().is_some_and(|octet| octet % 2 == 1);
+        are_odd && (3..1 << 31).contains(&self.exponent) && self.bits() >= 1024 && signature.len() == self.modulus.len()
+    }
+}
