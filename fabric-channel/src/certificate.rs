@@ -213,10 +213,12 @@ impl Certificate {
         &self.0.extensions
     }
 
-    /// Does something stand behind the signature? Go reads over it, so one certificate can be spelled in many ways, and each is an identity.
-    pub(crate) fn has_more_behind(&self) -> bool {
+    /// Does something stand behind the signature, or is the signature moved by bits that are declared unused? Go reads over the one and
+    /// undoes the other, so anybody can spell a certificate in these ways, and each spelling is an identity.
+    pub(crate) fn is_misspelled(&self) -> bool {
+        let as_issued = der::write(der::BIT_STRING, &[&[0], &self.0.signature[..]].concat());
         let parts = Elements::new(&self.0.der).inside(der::SEQUENCE);
-        parts.is_some_and(|mut parts| (0..3).all(|_| parts.any().is_some()) && !parts.is_empty())
+        parts.is_some_and(|mut parts| (0..2).all(|_| parts.any().is_some()) && parts.rest() != as_issued)
     }
 
     /// True if this certificate's own signature is an ECDSA one, the only kind that is sanitised.

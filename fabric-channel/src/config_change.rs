@@ -39,6 +39,8 @@ use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 pub struct ConfigChange {
     proposed: ProposedConfig,
     next: Arc<Bundle>,
+    /// An Idemix MSP that the change brings or defines anew.
+    new_idemix: Option<String>,
 }
 
 /// Why an update is refused, by the first check it fails.
@@ -95,12 +97,17 @@ pub enum OrderableError {
     Bft(#[from] BftUpdateError),
     /// One administrator could count as several.
     #[error(
-        "the certificate of signature {index} has something behind its own signature, which no authority puts there"
+        "the certificate of signature {index} is not as its authority issued it: its own signature is shifted, or has something behind it"
     )]
     Spelling {
         /// Position among the signatures, from zero.
         index: usize,
     },
+    /// Whether peers can set it up takes the arithmetic of Idemix to say.
+    #[error(
+        "MSP {0:?}: new definitions of Idemix MSPs are not ordered, because a wrong one would stop every peer of the channel"
+    )]
+    Idemix(String),
     /// A negative tick, with which orderers of type etcdraft do not start.
     #[error("/Channel/Orderer/ConsensusType: option tick_interval: {0}")]
     TickInterval(DurationError),
@@ -147,7 +154,8 @@ impl ConfigChange {
         if consensus_type == "BFT" {
             bft_update::check(proposed.config())?;
         }
-        Ok(Self { proposed, next: Arc::new(next) })
+        let new_idemix = next.msps().idemix_not_in(current.msps()).map(str::to_owned);
+        Ok(Self { proposed, next: Arc::new(next), new_idemix })
     }
 
     /// Evaluates the update inside a CONFIG transaction, and demands that the transaction hold its result byte for
@@ -165,16 +173,28 @@ impl ConfigChange {
         Ok(change)
     }
 
-    /// Checks what Fabric does not: that the change has an effect, and that its orderers would not halt with it.
+    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, that no signer's
+    /// certificate is misspelled and that no Idemix MSP is new.
     ///
     /// # Errors
     /// [`OrderableError`].
     pub fn check_orderable(&self) -> Result<ChannelConfig, OrderableError> {
+        self.check_precautions()?;
+        self.check_result()
+    }
+
+    /// What is refused before ordering only. Peers may well take such a change, and earlier releases have ordered them.
+    pub(crate) fn check_precautions(&self) -> Result<(), OrderableError> {
+        if let Some(id) = &self.new_idemix {
+            return Err(OrderableError::Idemix(id.clone()));
+        }
+        self.proposed.misspelled_signer().map_or(Ok(()), |index| Err(OrderableError::Spelling { index }))
+    }
+
+    /// What is refused after ordering, too.
+    pub(crate) fn check_result(&self) -> Result<ChannelConfig, OrderableError> {
         if let (false, Some(element)) = (self.proposed.has_effect(), self.proposed.changed().first()) {
             return Err(OrderableError::NoEffect(element.clone()));
-        }
-        if let Some(index) = self.proposed.misspelled_signer() {
-            return Err(OrderableError::Spelling { index });
         }
         let config = ChannelConfig::from_bundle(Bundle::clone(&self.next))?;
         match config.consensus() {

@@ -119,15 +119,44 @@ pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<Channe
     if let Some(next) = current.known_successor(&digest) {
         return Ok(next);
     }
+    let (change, next) = recompute(current, envelope)?;
+    change.check_precautions()?;
+    current.remember_successor(digest, &next);
+    Ok(next)
+}
+
+/// As [`verify`], for an envelope that has been ordered: a misspelled certificate or a new Idemix MSP is no reason to pass it over. Replicas of
+/// an earlier release make a block of it, and may have done so before this one reads its journal again.
+///
+/// # Errors
+/// [`ConfigTransactionReject`], the first demand that is not met.
+pub fn verify_ordered(
+    current: &ChannelConfig,
+    envelope: &Envelope,
+) -> Result<Arc<ChannelConfig>, ConfigTransactionReject> {
+    let digest = envelope.digest();
+    if let Some(next) = current.known_successor(&digest) {
+        return Ok(next);
+    }
+    let (change, next) = recompute(current, envelope)?;
+    // What is remembered is an answer for `verify`, too.
+    if change.check_precautions().is_ok() {
+        current.remember_successor(digest, &next);
+    }
+    Ok(next)
+}
+
+fn recompute(
+    current: &ChannelConfig,
+    envelope: &Envelope,
+) -> Result<(ConfigChange, Arc<ChannelConfig>), ConfigTransactionReject> {
     check_form(current, envelope)?;
     filters::check(current, envelope, None)?;
     check_sequence(current, envelope)?;
     let change = ConfigChange::recompute(current.bundle(), envelope.data())?;
-    let next = change.check_orderable()?;
+    let next = change.check_result()?;
     consenter_set::check(current, &next)?;
-    let next = Arc::new(next);
-    current.remember_successor(digest, &next);
-    Ok(next)
+    Ok((change, Arc::new(next)))
 }
 
 fn check_form(current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigTransactionReject> {

@@ -2,7 +2,7 @@
 //!
 //! Idemix identities are not read here, and whether an issuer's key is a good one takes pairings to say. Fabric's peers stop at a definition that
 //! they cannot set up. So what cannot be right by its form is refused, and a definition that is new on a channel is not ordered
-//! (`transition.rs`).
+//! (`config_change.rs`).
 
 use bytes::Bytes;
 use prost::Message;

@@ -30,11 +30,6 @@ pub enum TransitionError {
         /// The next type.
         to: String,
     },
-    /// Whether peers can set it up takes pairings to say.
-    #[error(
-        "MSP {0:?}: new definitions of Idemix MSPs are not ordered, because a wrong one would stop every peer of the channel"
-    )]
-    Idemix(String),
     /// An organization keeps its MSP ID for life.
     #[error("{path}: the MSP ID cannot change from {from:?} to {to:?}; remove the organization and add another")]
     MspId {
@@ -49,9 +44,6 @@ pub enum TransitionError {
 
 /// Checks that `next` may follow `current`.
 pub(crate) fn check(current: &Bundle, next: &Bundle) -> Result<(), TransitionError> {
-    if let Some(id) = next.msps().idemix_not_in(current.msps()) {
-        return Err(TransitionError::Idemix(id.to_owned()));
-    }
     if let Some(orderer) = current.orderer() {
         let next_orderer = next.orderer().ok_or(TransitionError::GroupRemoved("Orderer"))?;
         check_consensus_type(current, orderer, next_orderer)?;

@@ -56,7 +56,7 @@ impl ProposedConfig {
         signatures.signed_data().iter().position(|signed| {
             let identity = go::decode::<SerializedIdentity>(signed.identity).ok();
             let certificate = identity.and_then(|identity| Certificate::from_pem(&identity.id_bytes).ok());
-            certificate.is_some_and(|certificate| certificate.has_more_behind())
+            certificate.is_some_and(|certificate| certificate.is_misspelled())
         })
     }
 

@@ -1,9 +1,16 @@
 //! A certificate has one spelling: whoever writes otherwise what its signature does not cover is refused, or is nobody new.
 
-use fabric_channel::{Certificate, SignedData, serialise};
+use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use fabric_channel::{Certificate, serialise};
+use fabric_proto::common::Orderers;
+use prost::Message as _;
+
+use crate::config_transactions::{is_refused_for_its_spelling, open_channel};
 use crate::made_channel::{Member, Organization, channel};
 use crate::random::Random;
+use crate::vectors::config;
 
 /// The parts of a certificate: what is signed, the algorithm, the signature; each with its tag.
 fn parts(der: &[u8]) -> [&[u8]; 3] {
@@ -32,8 +39,11 @@ fn length(element: &[u8]) -> usize {
 fn element(tag: u8, content: &[u8], spare: usize) -> Vec<u8> {
     let octets = content.len().to_be_bytes().into_iter().skip_while(|octet| *octet == 0);
     let octets: Vec<u8> = vec![0; spare].into_iter().chain(octets).collect();
-    let length =
-        if content.len() < 0x80 && spare == 0 { octets } else { [&[0x80 | octets.len() as u8], &octets[..]].concat() };
+    let length = if content.len() < 0x80 && spare == 0 {
+        vec![content.len() as u8]
+    } else {
+        [&[0x80 | octets.len() as u8], &octets[..]].concat()
+    };
     [&[tag], &length[..], content].concat()
 }
 
@@ -94,28 +104,75 @@ fn a_certificate_that_is_spelled_otherwise_is_no_other_administrator() {
     }
 }
 
-/// Whatever the change: an identity that has the same key and is valid is the same one, or has something behind its signature,
-/// which no update may have.
 #[test]
-fn changed_certificates_never_panic_and_are_nobody_new() {
-    let orderer = Organization::new("OrdererMSP");
-    let consenters: Vec<_> = (2..6).map(|serial| orderer.member("orderer", serial)).collect();
-    let organization = Organization::new("Org1MSP");
-    let config = channel(&orderer, &consenters, vec![organization.material()]);
-    let (member, der) = administrator(&organization, &config);
-    let own = config.msps().deserialise(&member.creator).unwrap();
-    let signature = member.sign(b"an update");
-    let mut random = Random(25);
-    for _ in 0..20_000 {
-        let mut changed = der.clone();
-        random.mutate(&mut changed);
-        let creator = serialise("Org1MSP", &pem(&changed));
-        let Ok(identity) = config.msps().deserialise(&creator) else { continue };
-        let counts = config.msps().distinct_signers(&[
-            SignedData { data: b"an update", identity: &member.creator, signature: &signature },
-            SignedData { data: b"an update", identity: &creator, signature: &signature },
-        ]);
-        let has_more = changed.len() > der.len() && parts(&changed) == parts(&der);
-        assert!(counts.len() == 1 || identity == own || has_more, "{changed:02x?}");
+fn the_spellings_that_peers_take_for_somebody_else_are_refused_until_an_update_is_ordered() {
+    let (real, open, der) = (config("bft/genesis"), open_channel(), real_certificate());
+    let own = real.msps().deserialise(&creator(&der)).unwrap();
+    assert!(!is_refused_for_its_spelling(&open, creator(&der)));
+    let [signed, algorithm, signature] = parts(&der);
+    let moved = |bits| element(3, &shifted(content(signature), bits), 0);
+    for end in [moved(1), moved(2), [signature, &[5, 0]].concat(), [signature, signature].concat()] {
+        let creator = creator(&element(0x30, &[signed, algorithm, &end].concat(), 0));
+        let other = real.msps().deserialise(&creator).unwrap();
+        assert!(other.validity().is_ok() && other != own, "as for peers");
+        assert!(is_refused_for_its_spelling(&open, creator));
     }
+}
+
+#[test]
+fn changed_certificates_never_panic_and_sign_no_update_as_somebody_new() {
+    let (real, open, der) = (config("bft/genesis"), open_channel(), real_certificate());
+    let own = real.msps().deserialise(&creator(&der)).unwrap();
+    let (mut random, mut others) = (Random(25), BTreeSet::new());
+    for _ in 0..5_000 {
+        let creator = creator(&changed(&der, &mut random));
+        let Ok(identity) = real.msps().deserialise(&creator) else { continue };
+        if identity.validity().is_ok() && identity != own && others.insert(identity.key().clone()) {
+            assert!(is_refused_for_its_spelling(&open, creator.clone()), "{creator:?}");
+        }
+    }
+    assert!(others.len() > 2, "the generator finds the spellings that are known");
+}
+
+/// The element with one change somewhere within it. The lengths around the change are right, so that it is reached.
+fn changed(whole: &[u8], random: &mut Random) -> Vec<u8> {
+    let (tag, mut inner) = (whole[0], content(whole).to_vec());
+    if tag & 0x20 != 0 && !inner.is_empty() && random.below(5) > 0 {
+        let (mut children, mut rest) = (Vec::new(), content(whole));
+        while !rest.is_empty() {
+            children.push(rest.split_off(..header(rest) + length(rest)).unwrap().to_vec());
+        }
+        let at = random.below(children.len());
+        children[at] = changed(&children[at], random);
+        return element(tag, &children.concat(), 0);
+    }
+    match random.below(8) {
+        0 => return element(tag, &inner, 1 + random.below(3)),
+        1 => return element(tag ^ 1 << random.below(8), &inner, 0),
+        2 => return whole.repeat(random.below(3)),
+        3 => inner.extend([random.octet() & 0x85, 0]),
+        4 => inner = shifted(&inner, random.octet() % 8),
+        5 => inner.insert(0, 0),
+        _ => random.mutate(&mut inner),
+    }
+    element(tag, &inner, 0)
+}
+
+/// The content of a bit string, moved to the left by bits that it declares unused.
+fn shifted(content: &[u8], bits: u8) -> Vec<u8> {
+    let padded = [content, &[0]].concat();
+    let moved = padded.windows(2).skip(1).map(|pair| (u16::from_be_bytes([pair[0], pair[1]]) >> (8 - bits)) as u8);
+    [bits].into_iter().chain(moved).collect()
+}
+
+/// Of an orderer of the real channel: the same in every run, as a seed demands.
+fn real_certificate() -> Vec<u8> {
+    let real = config("bft/genesis");
+    let orderers =
+        Orderers::decode(real.bundle().tree().group("Orderer").unwrap().values["Orderers"].value.clone()).unwrap();
+    real.msps().identity("OrdererMSP", &orderers.consenter_mapping[0].identity).unwrap().certificate().der().to_vec()
+}
+
+fn creator(der: &[u8]) -> Bytes {
+    serialise("OrdererMSP", &pem(der))
 }

@@ -5,15 +5,18 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use fabric_channel::config_change::RecomputeError;
-use fabric_channel::config_transaction::{ConfigTransactionReject, EnvelopeSigner, SignError, verify, wrap};
+use fabric_channel::config_change::{OrderableError, RecomputeError};
+use fabric_channel::config_transaction::{
+    ConfigTransactionReject, EnvelopeSigner, SignError, verify, verify_ordered, wrap,
+};
 use fabric_channel::config_tree::{ConfigTree, Group, PolicyBody, Value};
 use fabric_channel::consenter_set::{MoveError, check, is_same, kept};
 use fabric_channel::filters::{self, FilterReject};
 use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ConfigContent, ExpiryCheck, serialise};
 use fabric_proto::common::signature_policy::{NOutOf, Type};
 use fabric_proto::common::{
-    ChannelHeader, Header, Orderers, Payload, SignatureHeader, SignaturePolicy, SignaturePolicyEnvelope,
+    ChannelHeader, ConfigSignature, ConfigUpdateEnvelope, Header, Orderers, Payload, SignatureHeader, SignaturePolicy,
+    SignaturePolicyEnvelope,
 };
 use fabric_proto::low_s::{Curve, to_low_s};
 use fabric_proto::msp::MspPrincipal;
@@ -21,7 +24,7 @@ use fabric_proto::orderer::{BatchTimeout, ConsensusType, consensus_type::State};
 use fabric_proto::{Envelope, canonical};
 use prost::Message;
 
-use crate::free_channel::{envelope, free_channel, orderer, root};
+use crate::free_channel::{envelope, free_channel, orderer, root, signed_envelope};
 use crate::vectors::{block, config};
 
 /// Signs with letters; the channel asks for nobody's signature.
@@ -75,7 +78,7 @@ fn real_change(before: &ChannelConfig) -> ConfigChange {
 }
 
 /// A channel that anybody may write to and change, whose blocks are still verified by the derived policy.
-fn open_channel() -> ChannelConfig {
+pub fn open_channel() -> ChannelConfig {
     let mut tree: ConfigTree = free_channel().tree().clone();
     let real = config("bft/genesis").bundle().tree().group("Orderer").unwrap().policies["BlockValidation"].clone();
     group(&mut tree, "Orderer").policies.insert("BlockValidation".to_owned(), real);
@@ -113,6 +116,20 @@ fn decode(bytes: impl Into<Bytes>) -> Envelope {
 
 fn refusal(current: &ChannelConfig, bytes: impl Into<Bytes>) -> ConfigTransactionReject {
     verify(current, &decode(bytes)).unwrap_err()
+}
+
+/// True if neither a frontend nor a voting replica takes an update with this signer. Once ordered, it counts in any case.
+pub fn is_refused_for_its_spelling(current: &ChannelConfig, creator: Bytes) -> bool {
+    let mut signed =
+        ConfigUpdateEnvelope::decode(update(current, "BatchTimeout", &timeout("7s")).data().clone()).unwrap();
+    let signature_header = SignatureHeader { creator, nonce: Bytes::new() }.encode_to_vec().into();
+    signed.signatures.push(ConfigSignature { signature_header, signature: Bytes::new() });
+    let change = ConfigChange::evaluate(current.bundle(), &signed_envelope(&signed), ExpiryCheck::Skip).unwrap();
+    let is_refused = change.check_orderable().err() == Some(OrderableError::Spelling { index: 0 });
+    let wrapped = decode(wrap(&change, &Letters, [7; 24], 1_700_000_000).unwrap());
+    verify_ordered(current, &wrapped).unwrap();
+    assert_eq!(verify(current, &wrapped).is_err(), is_refused);
+    is_refused
 }
 
 #[test]

@@ -60,7 +60,6 @@ pub fn class_of_change(error: &ChangeError) -> &'static str {
         ChangeError::Resources(ResourcesError::OrdererCapability(_)) => "orderer_capability_unsupported",
         ChangeError::Resources(ResourcesError::ChannelCapability(_)) => "channel_capability_unsupported",
         ChangeError::Transition(error) => match error {
-            TransitionError::Idemix(_) => "msp_type_unsupported",
             TransitionError::GroupRemoved("Application") => "application_group_removed",
             TransitionError::GroupRemoved(_) => "group_removed",
             TransitionError::ConsortiumsAdded => "consortiums_added",
