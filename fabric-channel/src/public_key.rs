@@ -527,10 +527,14 @@ mod tests {
                 let message = number.to_be_bytes();
                 let signature: Signature = pair.sign_prehash(digest::digest(algorithm, &message).as_ref()).unwrap();
                 let signature = signature.normalize_s().to_der();
-                assert_eq!(key.verify_over(signing_hash, &message, signature.as_bytes()), Ok(()), "{number}");
-                let verdict = key.verify_over(signing_hash, b"another", signature.as_bytes());
-                assert_eq!(verdict, Err(SignatureError::Wrong), "{number}");
+                for (message, verdict) in [(&message[..], Ok(())), (b"another", Err(SignatureError::Wrong))] {
+                    let begun = key.begin_verifying(signing_hash, message, signature.as_bytes());
+                    assert!(number < 100 || matches!(begun, Verification::Claimed(..)), "by tables");
+                    assert_eq!(begun.verdict(), verdict, "{number}");
+                    assert_eq!(key.verify_over(signing_hash, message, signature.as_bytes()), verdict, "{number}");
+                }
             }
         }
+        assert_eq!(crate::table_disagreements(), 0);
     }
 }

@@ -24,7 +24,11 @@ impl Trust {
 
     /// The verdict that counts, where the tables say this and the library can be asked.
     pub(crate) fn confirm(&self, is_good: bool, ask_library: impl FnOnce() -> bool) -> bool {
-        if is_good && !self.acceptances.fetch_add(1, Ordering::Relaxed).is_multiple_of(ACCEPTANCES_PER_QUESTION) {
+        // Claims may have been made before the disagreement.
+        if is_good
+            && self.holds()
+            && !self.acceptances.fetch_add(1, Ordering::Relaxed).is_multiple_of(ACCEPTANCES_PER_QUESTION)
+        {
             return true;
         }
         let by_library = ask_library();
@@ -65,5 +69,12 @@ mod tests {
         assert!(trust.holds());
         assert!(trust.confirm(false, || true), "a good signature that the tables refuse");
         assert!(!trust.holds());
+    }
+
+    #[test]
+    fn after_a_wrong_acceptance_none_counts_without_the_library() {
+        let trust = Trust::new();
+        assert!(!trust.confirm(true, || false) && !trust.holds());
+        assert!(!trust.confirm(true, || false));
     }
 }
