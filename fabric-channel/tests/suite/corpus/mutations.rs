@@ -72,7 +72,7 @@ pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
 pub const REFUSED: &str = "refused here alone";
 
 /// `docs/identities.md` has the reasons at length.
-const STRICTER: [(&str, &str); 9] = [
+const STRICTER: [(&str, &str); 10] = [
     ("nested deeper", "nesting is bounded"),
     ("recursion limit", "nesting is bounded"),
     ("R-depth", "nesting is bounded"),
@@ -81,6 +81,8 @@ const STRICTER: [(&str, &str); 9] = [
     ("public key algorithm 0.", KEY_KIND),
     ("public key algorithm 1.", KEY_KIND),
     ("public key algorithm 2.", KEY_KIND),
-    ("cannot be checked", "the library does not verify with every RSA and Ed25519 key"),
+    ("cannot be checked", UNVERIFIABLE),
+    ("R-rsa-1024", UNVERIFIABLE),
 ];
 const KEY_KIND: &str = "a certificate needs a key of a kind that is known";
+const UNVERIFIABLE: &str = "the library does not verify with every RSA and Ed25519 key";
