@@ -28,8 +28,7 @@
 //!   that do not parse, an empty consenter set, the consenter mapping without capability V3_0, a missing
 //!   BlockValidation policy.
 //! - Idemix identities are not read, and no update brings an Idemix MSP or changes one.
-//! - An RSA key that signs certificates has 2,048 to 8,192 bits, or from 1,024 on with PKCS #1 v1.5 over SHA-256 or SHA-512. A TLS root needs a key of a kind
-//!   that is known here.
+//! - Some kinds and sizes of keys, and other spellings of a signer's certificate: `docs/identities.md` lists them with their reasons.
 //! - Updates: the type BFT may not come without capability V3_0 or without its derived BlockValidation policy, a
 //!   consenter that stays needs a TLS certificate of a known issuer even after expiry, and
 //!   [`ConfigChange::check_orderable`] refuses updates without any effect and all that [`ChannelConfig`] refuses.
