@@ -282,7 +282,7 @@ impl Chain {
     /// The configuration that a CONFIG envelope brings, in a block that can be kept. Its number is not known yet, since what
     /// is open has to be cut first, so the longest one stands for it.
     fn next_config(&self, envelope: &Envelope) -> Result<Arc<ChannelConfig>, SkipReason> {
-        let config = config_transaction::verify(&self.config, envelope).map_err(EnvelopeReject::from)?;
+        let config = config_transaction::verify_ordered(&self.config, envelope).map_err(EnvelopeReject::from)?;
         let hash = Bytes::copy_from_slice(&self.tip.header_hash);
         let header = BlockHeader { number: u64::MAX, previous_hash: hash.clone(), data_hash: hash };
         check_length(&without_signatures(header, vec![envelope.bytes().clone()]))?;
