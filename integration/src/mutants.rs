@@ -8,6 +8,7 @@
 //! # What is wrong, where it was seen, and what should find it.
 //! run: --n 6                       (optional: arguments for the simulator)
 //! test: -p mod-smart --test X      (optional: this test is to fail, because the simulator cannot see it)
+//! lives: 8,24                      (optional: one of these lives of a channel is to fail)
 //! file: mod-smart/src/selection.rs
 //! <<<<
 //! the lines as they are
@@ -117,6 +118,8 @@ fn run_test(tree: &Tree, arguments: &[String]) -> anyhow::Result<Verdict> {
         return Ok(Verdict::Alive { took });
     }
     let text = String::from_utf8_lossy(&output.stdout);
+    // A test with real processes can fail for another reason than the mutant: whoever reads the table has to see which it was.
+    text.lines().skip_while(|line| !line.contains("panicked at")).take(3).for_each(|line| eprintln!("{line:.300}"));
     let failed = text.lines().find_map(failed_test).unwrap_or("the test program itself stopped");
     Ok(Verdict::KilledByTest { test: failed.to_owned(), took })
 }
@@ -142,6 +145,7 @@ fn cargo<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1")
         .env("CARGO_PROFILE_RELEASE_DEBUG", "0")
+        .env("CARGO_PROFILE_RELEASE_LTO", "off")
         .env("RUSTFLAGS", "-Awarnings")
         .current_dir(tree.root())
         .output()

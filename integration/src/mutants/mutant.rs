@@ -61,6 +61,10 @@ impl Mutant {
                 mutant.arguments = arguments.split_whitespace().map(str::to_owned).collect();
             } else if let Some(arguments) = line.strip_prefix("test: ") {
                 mutant.test = Some(arguments.split_whitespace().map(str::to_owned).collect());
+            } else if let Some(numbers) = line.strip_prefix("lives: ") {
+                let given = format!("env.LIFE='{numbers}'");
+                let arguments = ["--config", &given, "-p", "integration", "--test", "replacement", "lives::"];
+                mutant.test = Some(arguments.map(str::to_owned).to_vec());
             } else if line == "<<<<" {
                 let mut take_until = |end: &str| -> anyhow::Result<String> {
                     let mut part = Vec::new();

@@ -2,12 +2,17 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod config_updates;
 mod crashes;
+mod fabric_material;
 mod frontends;
 mod garbage;
+mod lost_disks;
 mod ordering;
 mod overload;
 mod own_tls;
 mod session_numbers;
 mod settings;
 mod stages;
+mod standalone_frontend;
+mod unix_socket;

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! LIVES=1000 cargo test --release -p integration --test replacement lives -- --nocapture
-//! LIFE=17 cargo test --release -p integration --test replacement lives -- --nocapture
+//! LIFE=17,40 cargo test --release -p integration --test replacement lives -- --nocapture
 //! ```
 
 mod beginning;
@@ -36,10 +36,11 @@ use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {
-    let number = |name: &str| std::env::var(name).ok().map(|value| value.parse::<u64>().unwrap());
-    let lives: Vec<u64> = match (number("LIFE"), number("LIVES")) {
-        (None, None) => IN_EVERY_RUN.to_vec(),
-        (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize).collect(),
+    let number = |text: &str| text.parse::<u64>().unwrap();
+    let lives: Vec<u64> = match (std::env::var("LIFE"), std::env::var("LIVES")) {
+        (first, Ok(count)) => (first.map_or(1, |first| number(&first))..).take(number(&count) as usize).collect(),
+        (Ok(list), _) => list.split(',').map(number).collect(),
+        _ => IN_EVERY_RUN.to_vec(),
     };
     for life in lives {
         let since = Instant::now();

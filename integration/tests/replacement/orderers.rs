@@ -25,7 +25,7 @@ use nix::sys::signal::Signal;
 use orderer_node::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
 use prost::Message as _;
 use tempfile::TempDir;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use crate::admin::get;
 use crate::door::{Door, Manner};
@@ -65,14 +65,18 @@ struct Place {
     /// Of node 1; the others behind it, then the administrators' ports, those of the operations endpoints, and places to move to.
     port: u16,
     folder: TempDir,
-    _alone: OwnedMutexGuard<()>,
+    _turn: SemaphorePermit<'static>,
+    /// Held where the ports cannot be chosen.
+    _alone: Option<OwnedMutexGuard<()>>,
 }
 
 impl Place {
     async fn find() -> Self {
-        let alone = alone().await;
+        // These networks wait for timeouts most of the time.
+        static AT_ONCE: Semaphore = Semaphore::const_new(2);
+        let turn = AT_ONCE.acquire().await.unwrap();
         tokio::task::spawn_blocking(binary::orderer).await.unwrap().unwrap();
-        Self { port: free_ports(4 * PLACES).unwrap(), folder: temporary_folder().unwrap(), _alone: alone }
+        Self { port: free_ports(4 * PLACES).unwrap(), folder: temporary_folder().unwrap(), _turn: turn, _alone: None }
     }
 
     /// Keys for a peer, and for as many nodes as there are places.
@@ -98,7 +102,7 @@ impl Place {
 
     /// Where a channel says that its nodes are.
     async fn at(port: u16) -> Self {
-        Self { port, ..Self::find().await }
+        Self { port, _alone: Some(alone().await), ..Self::find().await }
     }
 }
 

@@ -1,7 +1,4 @@
 //! Opening, cutting by time and de-duplication, as one replica sees them.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
@@ -12,7 +9,8 @@ use fabric_proto::block;
 use fabric_proto::common::Block;
 use mod_smart::{Client, FrontendId, InstanceId};
 use prost::Message;
-use world::{
+
+use crate::world::{
     FRONTEND, Genesis, ask_cut, ask_open, bftch, blocks, channel, cuts_opened, envelope, envelope_of, next_config,
     opened, order, order_config, order_envelopes, real_genesis, replica, skips, view,
 };

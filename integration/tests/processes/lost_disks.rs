@@ -1,6 +1,4 @@
 //! What OPERATIONS.md says of backups and of how many disks may be lost, done with real processes.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,12 +1,10 @@
 //! Who may give the lead away.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::{Command, Ordering, Output, SkipReason, command};
 use bytes::Bytes;
 use mod_smart::{Client, InstanceId, Regency, ReplicaId};
-use world::{FRONTEND, replica, view};
+
+use crate::world::{FRONTEND, replica, view};
 
 fn hand_over(client: Client, regency: u64, to: u16) -> Vec<Output> {
     let mut ordering = Ordering::new(view(4).with_leaders(&[ReplicaId(2)]).unwrap());

@@ -1,14 +1,12 @@
 //! Checkpoints: agreed by a quorum, the journal cut behind them, and whoever has another state named.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use mod_smart::checkpoint::CheckpointVote;
 use mod_smart::surface::MisbehaviourKind;
 use mod_smart::{Client, Digest, InstanceId, Limits, Message, Record, ReplicaId, View};
-use world::{GROUP, Name, Packet, World};
+
+use crate::world::{GROUP, Name, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -39,7 +37,7 @@ fn a_quorum_of_equal_digests_is_a_stable_checkpoint_and_the_journal_is_cut_behin
         let delivered = world.replica(node).delivered();
         assert!(delivered.0 >= 60, "enough for a dozen checkpoints");
         assert_eq!(stable(&world, node), InstanceId(delivered.0 / 5 * 5));
-        world.node(node).checkpoints.stable.as_ref().unwrap().verify(&world.view, &world::Names).unwrap();
+        world.node(node).checkpoints.stable.as_ref().unwrap().verify(&world.view, &crate::world::Names).unwrap();
         let decided: Vec<u64> = world.node(node).journal.iter().filter_map(decided_instance).collect();
         assert!(decided[0] > stable(&world, node).0 - 15, "two intervals of decisions stay, not {decided:?}");
         assert!(world.node(node).reports.is_empty());

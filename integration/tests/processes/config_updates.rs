@@ -1,7 +1,5 @@
 //! What administrators change in a running network: made by the `channel` tool, signed by their keys, sent by Broadcast to one
 //! node, and in force on all nodes from the same block on. The chain is verified by a stranger all the while.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use anyhow::bail;
 use bytes::Bytes;

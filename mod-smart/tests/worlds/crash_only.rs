@@ -1,14 +1,12 @@
 //! Groups whose replicas only crash: no WRITEs, a majority decides, and everything that holds elsewhere holds here.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Client, Digest, Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
-use world::{GROUP, Name, Packet, World};
+
+use crate::world::{GROUP, Name, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,4 @@
 //! A channel that moves from one group to another, as one replica of each sees it.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::config_block::without_signatures;
 use blockcutter::{Command, CutBlock, Ordering, Output, SkipReason, Tip};
@@ -10,7 +7,8 @@ use fabric_proto::common::Block;
 use mod_smart::{GroupId, View};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
-use world::{
+
+use crate::world::{
     Genesis, ask_cut, ask_open, bftch, blocks, envelope, next_config, opened, order, order_config, order_envelopes,
     replica, skips, without_consenter,
 };
@@ -125,7 +123,7 @@ fn a_channel_is_taken_up_between_config_blocks_too_but_not_before_the_last_one()
 fn only_members_take_a_channel_up() {
     let (_, cut) = moved();
     let mut new = successor();
-    for client in [world::FRONTEND, replica(3)] {
+    for client in [crate::world::FRONTEND, replica(3)] {
         assert_eq!(skips(&order(&mut new, client, take_up(&cut))), [SkipReason::NotAllowed]);
     }
 }

@@ -1,7 +1,4 @@
 //! What a replica takes in, and what it refuses before it is held anywhere.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::config_block::ConfigBlockReject;
 use blockcutter::{Command, CommandReject, EnvelopeReject, Objection, Ordering, Verification, check, command, judge};
@@ -9,7 +6,8 @@ use bytes::Bytes;
 use fabric_proto::EnvelopeError;
 use fabric_proto::canonical::CanonicalError;
 use mod_smart::Client;
-use world::{
+
+use crate::world::{
     FRONTEND, Genesis, bend, bftch, block_of, channel, envelope, envelope_of, next_config, opened, order_config,
     real_genesis, replica,
 };

@@ -1,14 +1,12 @@
 //! A replica that comes back while the others do not wait for it.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mod_smart::certificate::VoteKind;
 use mod_smart::{InstanceId, Limits, Record, View};
-use world::{GROUP, World};
+
+use crate::world::{GROUP, World};
 
 /// Requests one after the other, each to everybody, this far apart.
 fn load(world: &mut World, sequences: std::ops::Range<u64>, apart: Duration) {

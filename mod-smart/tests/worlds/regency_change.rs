@@ -1,7 +1,4 @@
 //! The synchronization phase under good and bad weather: leaders that die, stay mute, come back, or are too slow.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,7 +7,8 @@ use std::time::Duration;
 use mod_smart::message::Status;
 use mod_smart::replica::StopReason;
 use mod_smart::{Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
-use world::{GROUP, Packet, World};
+
+use crate::world::{GROUP, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,4 @@
 //! A chain that real Fabric made, made again: the same envelopes give the same headers.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::config_block::{ConfigBlock, cut_timeout};
 use blockcutter::{Chain, EnvelopeReject, SkipReason, check};
@@ -12,7 +9,8 @@ use fabric_channel::filters::FilterReject;
 use fabric_channel::{ConfigChange, ConfigContent, ExpiryCheck};
 use fabric_proto::{Envelope, block, canonical};
 use mod_smart::InstanceId;
-use world::{
+
+use crate::world::{
     Genesis, bend, bftch, blocks, channel, cuts_opened, envelope, next_config, opened, order_envelopes, real_block,
     real_config, real_genesis, replica, skips, wrap,
 };
@@ -42,9 +40,9 @@ fn the_headers_are_those_of_fabric() {
 #[test]
 fn real_envelopes_and_the_genesis_block_are_admitted() {
     let envelopes = (1..=4).flat_map(|number| real_block(number).entries().to_vec());
-    let envelopes: Vec<Bytes> = envelopes.chain([world::data("bft/endorser_tx_envelope.pb")]).collect();
+    let envelopes: Vec<Bytes> = envelopes.chain([crate::world::data("bft/endorser_tx_envelope.pb")]).collect();
     let body = command::encode(&[Command::Envelopes { channel: bftch(), sequence: 0, envelopes }]);
-    assert_eq!(check(&body, world::FRONTEND), Ok(()));
+    assert_eq!(check(&body, crate::world::FRONTEND), Ok(()));
     let body = command::encode(&[Command::OpenChannel { channel: bftch(), genesis: real_genesis() }]);
     assert_eq!(check(&body, replica(0)), Ok(()));
 }
@@ -56,7 +54,7 @@ fn the_shorter_timeout_counts_on_a_channel_of_type_bft_and_the_batch_timeout_on_
     assert_eq!(cuts_opened(&out), [(1, std::time::Duration::from_millis(200))]);
     let out = order_envelopes(&mut opened(&Genesis::default().block()), vec![envelope(1)]);
     assert_eq!(cuts_opened(&out), [(1, std::time::Duration::from_millis(150))]);
-    let raft = ConfigBlock::genesis(&channel("raftch"), world::data("raft/genesis.block")).unwrap();
+    let raft = ConfigBlock::genesis(&channel("raftch"), crate::world::data("raft/genesis.block")).unwrap();
     assert_eq!(cut_timeout(&raft.config), std::time::Duration::from_secs(2));
 }
 

@@ -1,14 +1,12 @@
 //! Taking over a state that the log no longer leads to: from several replicas, in spite of liars, crashes and newer states.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::surface::MisbehaviourKind;
 use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
-use world::{GROUP, Name, Names, Packet, World};
+
+use crate::world::{GROUP, Name, Names, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -320,7 +318,7 @@ fn a_manifest_that_is_not_what_was_signed_does_not_enter() {
     let stable = world.node(0).checkpoints.stable.clone().unwrap();
     let other = mod_smart::Manifest::of(b"another state").unwrap();
     let bytes = Message::Stable(stable, other).encode();
-    let opened = mod_smart::Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &world::Names);
+    let opened = mod_smart::Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &crate::world::Names);
     assert_eq!(opened.map(|_| ()), Err(mod_smart::Reject::Certificate));
 }
 

@@ -1,14 +1,12 @@
 //! Replicas that lost their disk: silent until nothing they may have signed can do harm, then members like any other.
 //! The world itself checks that no replica ever contradicts what it signed in an earlier life.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use mod_smart::message::Status;
 use mod_smart::{InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
-use world::{GROUP, Packet, World};
+
+use crate::world::{GROUP, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

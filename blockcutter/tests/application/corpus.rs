@@ -1,11 +1,10 @@
 //! The cutting rules against the verdicts of Fabric's own code: every case of the corpus `cutter`.
 //!
 //! The cases packed beside this test are half of those that exist; `FABRIC_CORPUS` names a folder with others.
-#![allow(clippy::unwrap_used, missing_docs)]
 
-#[path = "../../fabric-channel/tests/suite/corpus/folder.rs"]
+#[path = "../../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
-#[path = "../../fabric-channel/tests/suite/corpus/tally.rs"]
+#[path = "../../../fabric-channel/tests/suite/corpus/tally.rs"]
 mod tally;
 
 use std::io::Read as _;
@@ -32,7 +31,7 @@ fn corpus_cutter() {
 }
 
 fn packed() -> Vec<(String, String)> {
-    let compressed = include_bytes!("data/corpus/cutter.jsonl.zst");
+    let compressed = include_bytes!("../data/corpus/cutter.jsonl.zst");
     let mut text = String::new();
     ruzstd::decoding::StreamingDecoder::new(&compressed[..]).unwrap().read_to_string(&mut text).unwrap();
     (1..).zip(text.lines()).map(|(number, line)| (format!("cutter:{number}"), line.to_owned())).collect()

@@ -1,13 +1,11 @@
 //! A leader hands over to a named replica, and the order in which leaders take turns.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use mod_smart::replica::StopReason;
 use mod_smart::{Event, Limits, Regency, ReplicaId, View};
-use world::{GROUP, World};
+
+use crate::world::{GROUP, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,4 @@
 //! The first start of a group, complete or not, and of members that come later.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
@@ -9,7 +6,7 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Client, Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View};
 
-use world::{GROUP, Name, World};
+use crate::world::{GROUP, Name, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

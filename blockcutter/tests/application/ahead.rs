@@ -1,13 +1,11 @@
 //! Running ahead of the decisions: the same blocks, earlier; and nothing left of what is taken back.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::{Ahead, Command, CutBlock, Ordering, Output, command};
 use mod_smart::{
     GroupId, InstanceId, Regency, Request, RequestId, Sealed, Sequence, SessionId, Signature, Signer, Tentative,
 };
-use world::{FRONTEND, Genesis, bftch, blocks, envelope, next_config, opened, real_genesis};
+
+use crate::world::{FRONTEND, Genesis, bftch, blocks, envelope, next_config, opened, real_genesis};
 
 struct Unsigned;
 

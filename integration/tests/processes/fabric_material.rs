@@ -1,6 +1,4 @@
 //! `dev` on a genesis block and keys that Fabric's own tools made, with envelopes that Fabric's own client signed.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use integration::client::{broadcast, key_of, occurrences, one_chain};
 use integration::dev_network::DevNetwork;

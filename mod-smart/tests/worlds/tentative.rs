@@ -1,12 +1,10 @@
 //! Tentative delivery: before the decision, taken back if it must be, and never against what a quorum was told.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
 use mod_smart::{Limits, Message, ReplicaId, View};
-use world::{GROUP, World};
+
+use crate::world::{GROUP, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

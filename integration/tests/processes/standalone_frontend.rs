@@ -1,6 +1,4 @@
 //! A frontend that runs alone, in front of four real nodes.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
 //! Broadcast, Deliver and status over Unix sockets.
-#![forbid(unsafe_code)]
-#![allow(clippy::unwrap_used)]
 
 use std::process::{Command, Output};
 

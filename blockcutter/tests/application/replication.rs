@@ -1,13 +1,11 @@
 //! Replicas that order the same bodies agree, also when one of them goes on from a snapshot; and no body stops them.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use blockcutter::{Command, Ordering, RestoreError, command};
 use bytes::Bytes;
 use mod_smart::{Client, GroupId, InstanceId, View};
 use proptest::prelude::*;
-use world::{
+
+use crate::world::{
     FRONTEND, Genesis, ask_cut, bftch, channel, comparable, envelope, envelope_of, opened, order_envelopes,
     real_genesis, replica, view,
 };
@@ -108,7 +106,7 @@ proptest! {
                     tips.insert(channel.clone(), (0, block.header.unwrap().hash()));
                 }
             }
-            for block in world::blocks(&out) {
+            for block in crate::world::blocks(&out) {
                 let (number, hash) = tips[&block.channel];
                 prop_assert_eq!(block.header.number, number + 1);
                 prop_assert_eq!(&block.header.previous_hash[..], &hash[..]);
@@ -164,9 +162,9 @@ fn a_snapshot_inside_an_open_cut_keeps_envelopes_askers_and_memory() {
     assert_eq!(restored.open_cut(&bftch()), ordering.open_cut(&bftch()));
     assert_eq!(restored.tip(&bftch()).unwrap().number, 2);
     for ordering in [&mut ordering, &mut restored] {
-        assert_eq!(world::skips(&order_envelopes(ordering, vec![envelope(0), envelope(24)])).len(), 2);
+        assert_eq!(crate::world::skips(&order_envelopes(ordering, vec![envelope(0), envelope(24)])).len(), 2);
         let out = ask_cut(ordering, 2, 3);
-        assert_eq!(world::blocks(&out)[0].data.len(), 5, "the ask before the snapshot counts");
+        assert_eq!(crate::world::blocks(&out)[0].data.len(), 5, "the ask before the snapshot counts");
     }
     assert_eq!(restored.snapshot(), ordering.snapshot());
 }

@@ -1,7 +1,4 @@
 //! The normal phase under good and bad weather: order, de-duplication, loss, restarts, missing bodies, liars.
-#![allow(clippy::unwrap_used, missing_docs)]
-
-mod world;
 
 use std::time::Duration;
 
@@ -13,7 +10,8 @@ use mod_smart::surface::MisbehaviourKind;
 use mod_smart::{
     Answer, Client, Digest, Epoch, Event, InstanceId, Limits, Message, Record, Reject, ReplicaId, Sealed, View,
 };
-use world::{GROUP, Name, Names, Packet, World};
+
+use crate::world::{GROUP, Name, Names, Packet, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

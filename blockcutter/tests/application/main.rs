@@ -1,0 +1,12 @@
+//! The ordering application from outside: commands in, blocks and snapshots out.
+#![allow(clippy::unwrap_used, missing_docs)]
+
+mod admission;
+mod ahead;
+mod corpus;
+mod hand_over;
+mod ordering;
+mod real_chain;
+mod replication;
+mod succession;
+mod world;

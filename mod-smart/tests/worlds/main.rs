@@ -1,0 +1,14 @@
+//! The core in a small deterministic world, one conversation of the protocol in each file.
+#![allow(clippy::unwrap_used, missing_docs)]
+
+mod checkpoints;
+mod crash_only;
+mod founding;
+mod hand_over;
+mod normal_phase;
+mod probation;
+mod regency_change;
+mod return_under_load;
+mod tentative;
+mod transfer;
+mod world;
