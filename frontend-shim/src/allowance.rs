@@ -66,7 +66,7 @@ impl Allowance {
     pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, Lack> {
         let mut taken = self.lock();
         let of_host = taken.by_host.get(&host).copied().unwrap_or(0);
-        let host_max = if host == Host::Here { self.total_max } else { self.total_max / 2 };
+        let host_max = if host == Host::Here { self.total_max } else { self.total_max.div_ceil(2) };
         if amount > host_max.saturating_sub(of_host) {
             return Err(Lack::OfHost(host));
         }
@@ -87,7 +87,14 @@ impl Allowance {
 impl Share {
     /// Would it help against this lack to give this part back?
     pub(crate) fn is_in_the_way(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
-        Arc::ptr_eq(&self.allowance, allowance) && (lack == Lack::OfAll || lack == Lack::OfHost(self.host))
+        Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
+    }
+}
+
+impl Lack {
+    /// Would it help if this host had less?
+    pub(crate) fn concerns(self, host: Host) -> bool {
+        self == Self::OfAll || self == Self::OfHost(host)
     }
 }
 

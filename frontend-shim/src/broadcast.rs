@@ -36,7 +36,8 @@ use crate::channels::Channels;
 use crate::gathered_work::GatheredWork;
 use crate::judge_pool::JudgePool;
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, JUDGED_LONG_BYTES_MIN};
-use crate::received::{Received, UnderWay};
+use crate::printable::bounded;
+use crate::received::{Received, Repute, UnderWay};
 use crate::stages::Stage;
 use crate::status::Counters;
 use crate::traffic::{BroadcastTimes, CountedWith};
@@ -111,13 +112,18 @@ impl BroadcastDesk {
 
     /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s; an error is passed on from the
     /// client's side.
-    pub fn answer<R, M, E>(&self, envelopes: R) -> Answers<R, E>
+    pub fn answer<R, E>(&self, envelopes: R) -> Answers<R, E>
     where
-        R: Stream<Item = Result<M, E>> + Unpin,
-        M: Into<Received>,
+        R: Stream<Item = Result<Bytes, E>> + Unpin,
     {
+        self.answer_received(envelopes, Repute::default())
+    }
+
+    /// The same for what came over a connection.
+    pub(crate) fn answer_received<R, E>(&self, envelopes: R, repute: Repute) -> Answers<R, E> {
         Answers {
             desk: self.clone(),
+            repute,
             envelopes: Some(envelopes),
             entering: None,
             judged: FuturesOrdered::new(),
@@ -209,6 +215,7 @@ type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Examined>>>;
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
     desk: BroadcastDesk,
+    repute: Repute,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
@@ -278,6 +285,7 @@ where
         while let Poll::Ready(Some(Examined { verdict, mut handling })) = self.judged.poll_next_unpin(cx) {
             match verdict {
                 Ok(admitted) => {
+                    self.repute.on_accepted();
                     let (began, submitted) = (Instant::now(), self.desk.submit(admitted));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
@@ -312,7 +320,8 @@ where
                 self.stop_reading();
                 self.waiting = FuturesOrdered::new();
                 self.broken.clear();
-                (refusal.status, refusal.info)
+                // It may quote the envelope, and stays in memory for as long as the client does not take it.
+                (refusal.status, bounded(&refusal.info).into_owned())
             }
         };
         self.desk.counters.on_broadcast_answered(status);

@@ -36,7 +36,7 @@ use crate::authentication::{Authentication, Clock, Timing};
 use crate::channels::Channels;
 use crate::judge_pool::JudgePool;
 use crate::ledger::{BlockPieces, LedgerError};
-use crate::received::Received;
+use crate::received::{Received, Repute};
 use crate::status::Counters;
 use crate::traffic::{CountedRequest, CountedWith};
 
@@ -69,12 +69,27 @@ impl DeliverDesk {
         self
     }
 
-    /// Answers the requests of one stream that came over `client`. Items are gRPC messages, head included, or pieces of
-    /// one; an error is passed on from the client's side.
-    pub fn answer<R, M, E>(
+    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an error is passed on from the
+    /// client's side.
+    pub fn answer<R, E>(
         &self,
         requests: R,
         client: ClientConnection,
+    ) -> impl Stream<Item = Result<Bytes, E>> + Send + use<R, E>
+    where
+        R: Stream<Item = Result<Bytes, E>> + Send + Unpin,
+        E: Send,
+    {
+        self.answer_received(requests, client, Repute::default(), Portions::Whole)
+    }
+
+    /// The same for what came over a connection.
+    pub(crate) fn answer_received<R, M, E>(
+        &self,
+        requests: R,
+        client: ClientConnection,
+        repute: Repute,
+        portions: Portions,
     ) -> impl Stream<Item = Result<Bytes, E>> + Send + use<R, M, E>
     where
         R: Stream<Item = Result<M, E>> + Send + Unpin,
@@ -85,6 +100,8 @@ impl DeliverDesk {
         let session = Session {
             desk: self.clone(),
             client,
+            repute,
+            portions,
             requests: Some(requests),
             range: None,
             block: None,
@@ -113,10 +130,21 @@ impl DeliverDesk {
     }
 }
 
+/// What the items of a stream of answers are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Portions {
+    /// Messages.
+    Whole,
+    /// Pieces of messages too, when streams hold too much.
+    PiecesInNeed,
+}
+
 /// The state of one stream.
 struct Session<R> {
     desk: DeliverDesk,
     client: ClientConnection,
+    repute: Repute,
+    portions: Portions,
     /// `None` once the stream is to end.
     requests: Option<R>,
     range: Option<BlockRange>,
@@ -146,7 +174,7 @@ impl<R> Session<R> {
             }
             if let Some(range) = &mut self.range {
                 self.in_flight.settle().await;
-                match range.next().await {
+                match range.next(self.portions).await {
                     Ok(block) => {
                         self.desk.counters.on_block_sent();
                         match block {
@@ -160,7 +188,10 @@ impl<R> Session<R> {
             }
             match self.requests.as_mut()?.next().await {
                 Some(Ok(request)) => match self.desk.begin(request.into(), &self.client).await {
-                    Ok(range) => self.range = Some(range),
+                    Ok(range) => {
+                        self.repute.on_accepted();
+                        self.range = Some(range);
+                    }
                     Err(reject) => {
                         debug!(client = %self.client.address, %reject, "refused a deliver request");
                         return Some(Ok(self.send_status(reject.status())));

@@ -59,6 +59,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.frame_bytes_max = frame_bytes_max;
     }
 
+    /// Bytes that have arrived and are in no frame that was given yet.
+    #[must_use]
+    pub fn arrived_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// The next frame; `None` when the other side has closed the connection between two frames. Cancel-safe.
     ///
     /// # Errors

@@ -25,8 +25,14 @@ pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The same for messages up to [`MESSAGE_STEP_BYTES`].
 pub const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// What streams may have sent whose messages wait for such room, [`STREAM_WINDOW_BYTES`] each. More are refused.
+/// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot take it.
+pub const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// What has come of messages that wait for such room, [`STREAM_WINDOW_BYTES`] of each at most. More are refused.
 pub const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// The same for one connection. What waits is not read and fills the connection's window, through which the messages that have room must still come.
+pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// A message goes on if so many bytes of it arrive, or a sixteenth.
 pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
@@ -66,6 +72,9 @@ pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 /// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them. Beyond, blocks leave in pieces that are
 /// fetched one by one.
 pub const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Blocks that are being read from the disk for Deliver streams at a time.
+pub const DELIVER_READS_MAX: usize = 4;
 
 /// Longest Deliver request. It is kept as long as it is served, to be judged again; those of Fabric's clients have a few
 /// thousand bytes.

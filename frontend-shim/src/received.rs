@@ -1,5 +1,8 @@
 //! A message as it came from a client.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 
 use crate::allowance::Share;
@@ -27,6 +30,20 @@ pub struct UnderWay {
 impl From<Share> for UnderWay {
     fn from(share: Share) -> Self {
         Self { _share: Some(share) }
+    }
+}
+
+/// Whether a channel's policy has accepted any message of a connection. Until then its client is a stranger. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Repute(Arc<AtomicBool>);
+
+impl Repute {
+    pub(crate) fn on_accepted(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stranger(&self) -> bool {
+        !self.0.load(Ordering::Relaxed)
     }
 }
 

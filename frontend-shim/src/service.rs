@@ -31,11 +31,10 @@ use prost::Message as _;
 use tonic::body::Body;
 
 use crate::admission::Signer;
-use crate::allowance::{Allowance, Host};
 use crate::authentication::{Authentication, Clock};
 use crate::broadcast::{BroadcastDesk, Submit};
 use crate::channels::Channels;
-use crate::deliver::{ClientConnection, DeliverDesk};
+use crate::deliver::{ClientConnection, DeliverDesk, Portions};
 use crate::descriptors;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
@@ -58,8 +57,6 @@ pub struct Service {
     deliver: DeliverDesk,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// One for each stream.
-    streams: Arc<Allowance>,
     /// For messages that are under way.
     messages: Arc<MessageRoom>,
     transport: TransportLimits,
@@ -105,8 +102,7 @@ impl Service {
             channels,
             broadcast,
             counters,
-            connections: Connections::new(limits.connections_max),
-            streams: Allowance::new(limits.streams_max),
+            connections: Connections::new(limits),
             messages: Arc::default(),
             transport: TransportLimits::default(),
             throttle: None,
@@ -175,32 +171,31 @@ impl Service {
             *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
             return Ok(response);
         }
-        let host = Host::of(&client.address);
-        let Ok(place) = self.streams.take(host, 1) else {
+        let (sender, repute) = (connection.sender.clone(), connection.sender.repute.clone());
+        let Some(stream) = self.connections.open_stream(connection).await else {
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
-        let stream = connection.open_stream(place);
         let (parts, body) = request.into_parts();
         let bytes_max = self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX);
-        let messages = |useful| Messages::new(body, Bounds { bytes_max, useful }, host, self.messages);
+        let messages = |useful| Messages::new(body, Bounds { bytes_max, useful }, sender, self.messages);
         Ok(match parts.uri.path() {
             BROADCAST_PATH => {
                 let messages = messages(Useful::Envelope(self.channels));
                 match self.throttle.zip(client.throttled_as) {
                     Some((throttle, sender)) => {
                         let messages = Box::pin(throttle.slow(messages, sender));
-                        let answers = coalesce(self.broadcast.answer(messages));
+                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                     None => {
-                        let answers = coalesce(self.broadcast.answer(messages));
+                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                 }
             }
             DELIVER_PATH => {
                 let messages = messages(Useful::UpTo(DELIVER_REQUEST_BYTES_MAX));
-                let blocks = self.deliver.answer(messages, client);
+                let blocks = self.deliver.answer_received(messages, client, repute, Portions::PiecesInNeed);
                 stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks)), stream)
             }
             HEALTH_CHECK_PATH => {

@@ -9,14 +9,17 @@ use fabric_proto::common::Status;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType};
 use fabric_proto::orderer::seek_position::Type as Position;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
+use super::Portions;
 use super::access::Access;
 use super::in_force::{config_block_of, governing_sequence};
 use super::request::is_strict;
 use crate::channels::{Channel, ChannelState};
 use crate::ledger::{BlockPieces, PIECE_BYTES, StoredBlock, is_too_much_held};
+use crate::limits::DELIVER_READS_MAX;
 use crate::traffic::CountedRequest;
 
 /// A block on its way out.
@@ -98,7 +101,7 @@ impl BlockRange {
     }
 
     /// The next block, or the status that ends the range.
-    pub(super) async fn next(&mut self) -> Result<Block, Status> {
+    pub(super) async fn next(&mut self, portions: Portions) -> Result<Block, Status> {
         if self.is_done {
             self.counted.succeed();
             return Err(Status::Success);
@@ -127,7 +130,7 @@ impl BlockRange {
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
         }
-        if stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
+        if portions == Portions::PiecesInNeed && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));
         }
         Ok(Block::Whole(stored.message(), Some(stored)))
@@ -210,8 +213,13 @@ impl BlockRange {
             return Ok(block);
         }
         let ledger = Arc::clone(self.channel.ledger());
-        let read = tokio::task::spawn_blocking(move || ledger.read(number)).await;
-        match read {
+        // A task waits for the turn, so that none is granted to a stream that nobody looks at.
+        let reading = AbortOnDropHandle::new(tokio::spawn(async move {
+            let turn = READS.acquire().await;
+            let read = tokio::task::spawn_blocking(move || (ledger.read(number), turn)).await;
+            read.map(|(read, _turn)| read)
+        }));
+        match reading.await.and_then(|read| read) {
             Ok(Ok(Some(block))) => return Ok(block),
             Ok(Ok(None)) => error!(channel = %self.channel.id(), number, "a certified block is not in the ledger"),
             Ok(Err(error)) => error!(channel = %self.channel.id(), number, %error, "a block cannot be read"),
@@ -221,6 +229,9 @@ impl BlockRange {
         Err(Status::ServiceUnavailable)
     }
 }
+
+/// Turns to read a block from the disk. It is read whole, and only then is it known whether it may stay in memory.
+static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
 /// How long a reader waits for a configuration before that is worth a line.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(30);

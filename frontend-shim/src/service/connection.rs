@@ -65,7 +65,10 @@ impl Service {
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let Some(place) = self.connections.enter(Host::of(&client.address), &shutdown).await else {
-            warn!(client = %client.address, "refused a connection: too many are open");
+            let refused = self.connections.count_refused();
+            if refused.is_power_of_two() {
+                warn!(client = %client.address, refused, "refused a connection: too many are open");
+            }
             return;
         };
         let ending = &place.connection.ending;

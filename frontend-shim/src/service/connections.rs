@@ -1,22 +1,28 @@
-//! The connections that are served: so many at a time, and half of them for one host.
+//! The connections that are served, and their streams: so many at a time, and half of them for one host.
 //!
 //! A connection without a stream gives way when there is no place for a new one. Clients of gRPC are told so and connect again when they have something
-//! to say, so idle connections harm nobody, whoever holds them.
+//! to say, so idle connections harm nobody, whoever holds them. Streams cost a stranger nothing, so they do not keep his place: until a policy has accepted
+//! one of its messages, a connection gives way to new connections and to the streams of others.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::ServiceLimits;
+use super::message_room::Sender;
 use crate::allowance::{Allowance, Host, Lack, Share};
 
 /// All connections of a process.
 #[derive(Debug)]
 pub(super) struct Connections {
     places: Arc<Allowance>,
+    streams: Arc<Allowance>,
     served: Mutex<Served>,
+    refused: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +35,8 @@ struct Served {
 #[derive(Debug)]
 pub(super) struct Connection {
     streams: Mutex<Streams>,
-    place: Share,
+    since: Instant,
+    pub sender: Sender,
     /// Cancelled when the connection is to end.
     pub ending: CancellationToken,
 }
@@ -47,6 +54,7 @@ pub(super) struct Place {
     connections: Arc<Connections>,
     number: u64,
     pub connection: Arc<Connection>,
+    _place: Share,
 }
 
 /// An open stream of a connection.
@@ -57,45 +65,59 @@ pub(super) struct OpenStream {
 }
 
 impl Connections {
-    pub fn new(connections_max: usize) -> Arc<Self> {
-        Arc::new(Self { places: Allowance::new(connections_max), served: Mutex::default() })
+    pub fn new(limits: ServiceLimits) -> Arc<Self> {
+        Arc::new(Self {
+            places: Allowance::new(limits.connections_max),
+            streams: Allowance::new(limits.streams_max),
+            served: Mutex::default(),
+            refused: AtomicU64::new(0),
+        })
     }
 
     /// Gives a place to a connection, if need be that of the one that has been idle for longest. `None` if all are in use.
     pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Option<Place> {
-        let begun = Instant::now();
-        let mut is_promised = false;
-        loop {
-            match self.places.take(host, 1) {
-                Ok(place) => return Some(self.admit(place, shutdown)),
-                Err(lack) if !is_promised => is_promised = self.end_an_idle_one(lack),
-                Err(_) => {}
-            }
-            if !is_promised || begun.elapsed() > PLACE_TIMEOUT {
-                return None;
-            }
-            sleep(PLACE_SOUGHT_EVERY).await;
-        }
-    }
-
-    fn admit(self: &Arc<Self>, place: Share, shutdown: &CancellationToken) -> Place {
-        let streams = Mutex::new(Streams { open: 0, idle_since: Instant::now() });
-        let connection = Arc::new(Connection { streams, place, ending: shutdown.child_token() });
+        let place = take_place(&self.places, host, |lack| self.end_an_idle_one(lack)).await?;
+        let (since, sender) = (Instant::now(), Sender::at(host));
+        let streams = Mutex::new(Streams { open: 0, idle_since: since });
+        let connection = Arc::new(Connection { streams, since, sender, ending: shutdown.child_token() });
         let mut served = self.served();
         served.last += 1;
         let number = served.last;
         served.by_number.insert(number, Arc::clone(&connection));
-        drop(served);
-        Place { connections: Arc::clone(self), number, connection }
+        Some(Place { connections: Arc::clone(self), number, connection, _place: place })
     }
 
-    /// Ends the connection that has been without a stream for longest, of those whose end would help.
+    /// Gives a place to a stream, if need be one of the stranger who has most. `None` if all are in use.
+    pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
+        let make_room = |lack| self.end_a_stranger_for(&connection, lack);
+        let place = take_place(&self.streams, connection.sender.host, make_room).await?;
+        connection.streams().open += 1;
+        Some(OpenStream { connection, _place: place })
+    }
+
+    /// Counts a connection that had no place, and says how many there were.
+    pub fn count_refused(&self) -> u64 {
+        self.refused.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Ends the connection that has been idle for longest, of those whose end would help.
     fn end_an_idle_one(&self, lack: Lack) -> bool {
         let served = self.served();
-        let helpful = served.by_number.values().filter(|it| it.place.is_in_the_way(&self.places, lack));
-        let idle = helpful.filter_map(|it| Some((it.idle_since()?, it)));
+        let idle = served.in_the_way(lack).filter_map(|it| Some((it.idle_since()?, it)));
         let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= IDLE_TIME_FAIR);
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
+    }
+
+    /// Ends the connection of the stranger who has most streams. For another stranger only if that is its first stream, or they would end each other for ever.
+    fn end_a_stranger_for(&self, asking: &Connection, lack: Lack) -> bool {
+        if asking.sender.repute.is_stranger() && asking.streams().open > 0 {
+            return false;
+        }
+        let (served, now) = (self.served(), Instant::now());
+        let strangers =
+            served.in_the_way(lack).filter(|it| it.sender.repute.is_stranger() && now >= it.since + IDLE_TIME_FAIR);
+        let busiest = strangers.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
+        busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
     // No code panics while it holds the lock.
@@ -104,17 +126,37 @@ impl Connections {
     }
 }
 
-impl Connection {
-    /// Notes that the connection is in use.
-    pub fn open_stream(self: Arc<Self>, place: Share) -> OpenStream {
-        self.streams().open += 1;
-        OpenStream { connection: self, _place: place }
+/// A free place, or one that comes free soon because `make_room` has ended somebody.
+async fn take_place(places: &Arc<Allowance>, host: Host, make_room: impl FnOnce(Lack) -> bool) -> Option<Share> {
+    match places.take(host, 1) {
+        Ok(place) => return Some(place),
+        Err(lack) => make_room(lack).then_some(())?,
     }
+    let begun = Instant::now();
+    loop {
+        sleep(PLACE_SOUGHT_EVERY).await;
+        let place = places.take(host, 1).ok();
+        if place.is_some() || begun.elapsed() > PLACE_TIMEOUT {
+            return place;
+        }
+    }
+}
 
-    /// `None` if it has a stream, or is to end anyway.
+impl Served {
+    /// Those whose end would help, and who are not to end anyway.
+    fn in_the_way(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
+        self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
+    }
+}
+
+impl Connection {
+    /// `None` if it is in use. A stranger's never was, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
+        if self.sender.repute.is_stranger() {
+            return Some(self.since);
+        }
         let streams = self.streams();
-        (streams.open == 0 && !self.ending.is_cancelled()).then_some(streams.idle_since)
+        (streams.open == 0).then_some(streams.idle_since)
     }
 
     fn streams(&self) -> MutexGuard<'_, Streams> {
@@ -138,6 +180,6 @@ impl Drop for Place {
 
 /// A connection is not idle as soon as it has no stream: the first or the next may be on its way.
 const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
-/// How long a new connection waits for the place of another: longer than that one may take to end.
+/// How long a new connection or stream waits for the place of another: longer than that one may take to end.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
 const PLACE_SOUGHT_EVERY: Duration = Duration::from_millis(10);

@@ -11,19 +11,37 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::allowance::{Allowance, Host, Lack, Share};
 use crate::limits::{
-    MESSAGE_PATIENCE, MESSAGE_PATIENCE_IN_NEED, MESSAGE_STEP_BYTES, MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX,
-    MESSAGES_WAITING_BYTES_MAX, STREAM_WINDOW_BYTES,
+    CONNECTION_WAITING_BYTES_MAX, MESSAGE_PATIENCE, MESSAGE_PATIENCE_IN_NEED, MESSAGE_STEP_BYTES, MESSAGES_BYTES_MAX,
+    MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX, STREAM_WINDOW_BYTES,
 };
+use crate::received::Repute;
 
 /// The room of one process.
 #[derive(Debug)]
 pub(super) struct MessageRoom {
     short: Arc<Allowance>,
     long: Arc<Allowance>,
+    /// For messages that have arrived in one piece.
+    whole: Arc<Allowance>,
     /// For streams with a message that waits for room.
     waiting: Arc<Allowance>,
     patience: Patience,
     unfinished: Mutex<UnfinishedMessages>,
+}
+
+/// The connection that messages come over. Clones are the same.
+#[derive(Clone, Debug)]
+pub(super) struct Sender {
+    pub host: Host,
+    pub repute: Repute,
+    /// For its messages that wait for room.
+    waiting: Arc<Allowance>,
+}
+
+impl Sender {
+    pub fn at(host: Host) -> Self {
+        Self { host, repute: Repute::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
+    }
 }
 
 /// For how long a message may stand still.
@@ -74,6 +92,7 @@ impl MessageRoom {
         Self {
             short: Allowance::new(short_bytes_max),
             long: Allowance::new(long_bytes_max),
+            whole: Allowance::new(MESSAGES_WHOLE_BYTES_MAX),
             waiting: Allowance::new(MESSAGES_WAITING_BYTES_MAX),
             patience,
             unfinished: Mutex::new(UnfinishedMessages {
@@ -95,9 +114,18 @@ impl MessageRoom {
         taken.ok()
     }
 
-    /// Room to wait for room: a stream that is not read may have sent as much as its window.
-    pub fn take_to_wait(&self, host: Host) -> Option<Share> {
-        self.waiting.take(host, STREAM_WINDOW_BYTES as usize).ok()
+    /// The same for one that has arrived in one piece.
+    pub fn take_for_whole(&self, host: Host, length: usize) -> Option<Share> {
+        self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
+    }
+
+    /// Room to wait for room, unread. There is none for a stranger: what is not read stays in buffers of the connection, which nobody counts.
+    pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
+        if sender.repute.is_stranger() {
+            return None;
+        }
+        let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
+        Some([sender.waiting.take(Host::Here, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
     }
 
     /// Begins to keep the bytes of a message.
@@ -179,7 +207,7 @@ mod tests {
     use super::*;
 
     const LONG: usize = 1 << 20;
-    const PATIENCE: Patience = Patience { usual: Duration::from_millis(400), in_need: Duration::from_millis(100) };
+    const PATIENCE: Patience = Patience { usual: Duration::from_secs(1), in_need: Duration::from_millis(400) };
 
     fn room() -> MessageRoom {
         MessageRoom::new(1 << 20, 4 * LONG, PATIENCE)

@@ -15,8 +15,8 @@ use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
-use super::message_room::{GivenUp, MessageRoom, Unfinished};
-use crate::allowance::{Host, Share};
+use super::message_room::{GivenUp, MessageRoom, Sender, Unfinished};
+use crate::allowance::Share;
 use crate::channels::Channels;
 use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
 use crate::received::Received;
@@ -29,7 +29,7 @@ pub(super) struct Messages<B = Incoming> {
     arrived: Bytes,
     next: Next,
     bounds: Bounds,
-    host: Host,
+    sender: Sender,
     room: Arc<MessageRoom>,
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -72,7 +72,7 @@ enum Next {
     /// It has no room yet, but some to wait.
     Waiting {
         length: usize,
-        _place: Option<Share>,
+        _place: Option<[Share; 2]>,
     },
     Unfinished(Arc<Unfinished>),
     PassedOver {
@@ -92,8 +92,8 @@ impl<B: Body<Data = Bytes> + Unpin> Messages<B>
 where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    pub fn new(body: B, bounds: Bounds, host: Host, room: Arc<MessageRoom>) -> Self {
-        Self { body: Some(body), arrived: Bytes::new(), next: Next::START, bounds, host, room, timer: None }
+    pub fn new(body: B, bounds: Bounds, sender: Sender, room: Arc<MessageRoom>) -> Self {
+        Self { body: Some(body), arrived: Bytes::new(), next: Next::START, bounds, sender, room, timer: None }
     }
 
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Status>> {
@@ -132,15 +132,18 @@ where
                 }
                 Next::Waiting { length, _place: place } => {
                     let length = *length;
-                    let Some(share) = self.room.take(self.host, length) else {
+                    let (host, is_whole) = (self.sender.host, self.arrived.len() >= length);
+                    let share =
+                        if is_whole { self.room.take_for_whole(host, length) } else { self.room.take(host, length) };
+                    let Some(share) = share else {
                         if place.is_none() {
-                            *place = self.room.take_to_wait(self.host);
-                            let full = || Status::resource_exhausted("too many unfinished messages are under way");
+                            *place = self.room.take_to_wait(&self.sender, length);
+                            let full = || Status::unavailable("too many messages are under way");
                             place.as_ref().ok_or_else(full)?;
                         }
                         return Ok(Err(Lacking::Room));
                     };
-                    if self.arrived.len() >= length {
+                    if is_whole {
                         let message = Bytes::copy_from_slice(&self.arrived[..length]);
                         self.arrived.advance(length);
                         return Ok(Ok(self.finish(Received::Whole(message, share.into()))));
@@ -271,13 +274,15 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+    use crate::allowance::Host;
 
     /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were passed over, and an error at most.
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
         let pieces: Vec<_> =
             body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
         let bounds = Bounds { bytes_max: 150_000, useful: Useful::UpTo(100_000) };
-        let messages = Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Host::Here, Arc::default());
+        let messages =
+            Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Sender::at(Host::Here), Arc::default());
         let read = messages.map(|message| match message {
             Ok(Received::Whole(bytes, _)) => {
                 assert!(bytes.is_empty() || bytes.is_unique(), "it keeps nothing but itself");

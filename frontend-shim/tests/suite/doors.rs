@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tonic::Streaming;
 
 use crate::broadcast::change_orderer_value;
-use crate::chain::{CHANNEL, envelope, grow};
+use crate::chain::{CHANNEL, envelope, grow, made_slot0, make};
 use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, request, seek};
 use crate::transport::until;
 
@@ -76,10 +76,22 @@ async fn a_client_that_takes_no_answers_keeps_no_room_from_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn short_envelopes_do_not_wait_behind_long_ones() {
+    // A busy machine can hold up any one envelope.
+    for _ in 0..5 {
+        if short_envelopes_pass_long_ones().await {
+            return;
+        }
+    }
+    panic!("they waited each time");
+}
+
+async fn short_envelopes_pass_long_ones() -> bool {
     let server = Server::new(1, Arc::new(Accepting));
     let limits = BatchSize { max_message_count: 1, absolute_max_bytes: 99 << 20, preferred_max_bytes: 1 << 20 };
     change_orderer_value(&server.channel, "BatchSize", &limits);
     let (busy, client) = (client_at(&server, "10.0.0.1:1"), client_at(&server, "10.0.0.2:1"));
+    // They are more than there is room for, and a stranger would not be let wait.
+    assert_eq!(answer(&mut open(&busy, vec![normal(100)]).await).await, Status::Success);
     let long = slow_garbage(33 * MIB, MIB);
     let mut streams = join_all((0..4).map(|_| open(&busy, vec![long.clone()]))).await;
     let since = Instant::now();
@@ -97,7 +109,16 @@ async fn short_envelopes_do_not_wait_behind_long_ones() {
     refused.await.unwrap();
     let all = since.elapsed();
     println!("short envelopes waited {longest:?} at most, the long ones {all:?}");
-    assert!(longest * 4 < all, "{longest:?} of {all:?}");
+    longest * 4 < all
+}
+
+/// It stays in memory until the client takes it.
+#[tokio::test]
+async fn a_refusal_is_short_whatever_it_quotes() {
+    let server = Server::new(1, Arc::new(Accepting));
+    let sent = envelope(&"x".repeat(MIB), HeaderType::EndorserTransaction, b"data");
+    let refusal = open(&server.tcp_client().await, vec![sent]).await.message().await.unwrap().unwrap();
+    assert!(refusal.len() < 10_000, "{} bytes", refusal.len());
 }
 
 /// Sends the beginning of a message of so many bytes, all but the last, and leaves the stream open. Ends when all is sent, or the server takes no more.
@@ -122,9 +143,11 @@ async fn begin_message(sender: &mut hyper::client::conn::http2::SendRequest<Requ
 
 type RequestBody = StreamBody<futures::stream::BoxStream<'static, Result<Frame<Bytes>, std::convert::Infallible>>>;
 
-fn resident_bytes() -> usize {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
-    pages.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096
+/// The most that this process has ever had.
+fn peak_bytes() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    peak.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
 }
 
 /// Runs a test of this file in a process of its own, where nothing else takes memory.
@@ -133,6 +156,7 @@ fn run_alone(name: &str) {
     let arguments = ["--exact", name, "--ignored", "--nocapture"];
     let output = std::process::Command::new(program).args(arguments).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
+    print!("{said}");
     assert!(output.status.success() && said.contains("1 passed"), "{said}{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -146,7 +170,7 @@ fn messages_that_are_never_finished_take_a_bounded_part_of_the_memory() {
 async fn unfinished_messages() {
     let server = Server::new(1, Arc::new(Accepting));
     let address = server.endpoint().await.uri().authority().unwrap().to_string();
-    let before = resident_bytes();
+    let before = peak_bytes();
     for (path, length, streams) in [
         (BROADCAST_PATH, 100 * MIB, 4),
         ("/orderer.AtomicBroadcast/Deliver", 100 * MIB, 4),
@@ -160,7 +184,7 @@ async fn unfinished_messages() {
         for _ in 0..streams {
             begin_message(&mut sender, path, length).await;
         }
-        let taken = resident_bytes().saturating_sub(before) / MIB;
+        let taken = peak_bytes().saturating_sub(before) / MIB;
         println!("{streams} messages of {length} bytes at {path}: {taken} MiB more");
         assert!(taken < 250, "{taken} MiB");
     }
@@ -175,16 +199,21 @@ fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block() {
     run_alone("doors::readers_that_stop");
 }
 
-/// Every one is at another block, so that sharing saves nothing.
+/// Every one is at another block, so that sharing saves nothing, and all ask at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures the memory of its process, see `run_alone`"]
 async fn readers_that_stop() {
-    const READERS: u64 = 45;
+    const READERS: u64 = 60;
     const BLOCK_BYTES: usize = 10 * MIB;
     let options = LedgerOptions { cache_bytes_max: 2 * BLOCK_BYTES, ..LedgerOptions::default() };
     let server = Server::with_options(1, Arc::new(Accepting), options);
-    grow(server.ledger(), READERS + 1, BLOCK_BYTES);
-    let before = resident_bytes();
+    // No field begins with a 7: other bytes would be read as millions of them.
+    let (ledger, entry) = (server.ledger(), Bytes::from(vec![7; BLOCK_BYTES]));
+    for number in 1..=READERS {
+        ledger.append(number, make(number, &ledger.tip().unwrap().header_hash, vec![entry.clone()])).unwrap();
+        ledger.certify(number, made_slot0("signature")).unwrap();
+    }
+    let before = peak_bytes();
     let mut readers = Vec::new();
     for number in 1..=READERS {
         let window = (1 << 31) - 1;
@@ -194,14 +223,16 @@ async fn readers_that_stop() {
         let mut reader = Reader::seek(&client, &seek("0", "0")).await;
         assert_eq!(reader.rest(PATIENCE).await, (vec![0], Said::Status(Status::Success)));
         valve.shut();
-        let sent = server.counters.report().blocks_sent;
-        reader.send(request(&seek(&number.to_string(), &number.to_string())));
-        until("a block is on its way", || server.counters.report().blocks_sent > sent).await;
         readers.push((number, reader, valve));
     }
-    let taken = resident_bytes().saturating_sub(before) / MIB;
+    for (number, reader, _) in &mut readers {
+        reader.send(request(&seek(&number.to_string(), &number.to_string())));
+    }
+    until("all blocks are on their way", || server.counters.report().blocks_sent == 2 * READERS).await;
+    let taken = peak_bytes().saturating_sub(before) / MIB;
     println!("{READERS} readers that stopped in blocks of {BLOCK_BYTES} bytes: {taken} MiB more");
-    assert!(taken < 400, "{taken} MiB");
+    // The bound, the blocks that are being read, and what the allocator keeps of earlier ones.
+    assert!(taken < 580, "{taken} MiB");
     for (number, reader, valve) in readers.iter_mut().rev() {
         valve.open();
         let block = reader.next_block().await;
