@@ -149,6 +149,14 @@ impl Places {
             return Leaver::Nobody;
         }
         let Some(lowest) = taken.keys().next().map(|other| other.standing) else { return Leaver::NobodyCan };
+        // Members may lie, too: beyond the places that they need they are clients like others.
+        if lowest.min(visitor.standing) > Standing::Stranger
+            && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
+            && busiest.standing == Standing::Member
+            && places.len() > PREFERRED_PLACES_MAX
+        {
+            return Leaver::Of(if places.len() >= own + 2 { busiest } else { visitor }.clone());
+        }
         if lowest > visitor.standing {
             return Leaver::NobodyCan;
         }
@@ -254,6 +262,9 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Places of one visitor for which its standing counts: a session and some readers for each of several groups.
+const PREFERRED_PLACES_MAX: usize = 32;
+
 /// Twice as long as a frontend is ever silent.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
@@ -294,6 +305,16 @@ mod tests {
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
         assert!(matches!(places.enter(visitor(Standing::Stranger, 0)), Entrance::Free(_)));
+    }
+
+    #[test]
+    fn members_that_take_all_they_may_keep_no_frontend_out() {
+        let places = Places::new(crate::listener::FRONTEND_PLACES);
+        let crowd = || Vec::from_iter((0..1_100).map(|at| enter(&places, Standing::Member, (at % 5) as u8)));
+        let _before = crowd();
+        let frontend = enter(&places, Standing::Client, 9).unwrap();
+        let _after = crowd();
+        assert!(stays(&frontend));
     }
 
     #[test]
