@@ -27,6 +27,8 @@ pub struct CredentialStore {
     group: GroupId,
     /// What the file holds.
     stored: Mutex<Vec<Credential>>,
+    /// Held while the file is written.
+    writing: Mutex<()>,
     /// Whoever holds it writes next, for all who wait.
     pace: Arc<tokio::sync::Mutex<WritePace>>,
 }
@@ -47,9 +49,6 @@ pub enum CredentialError {
     /// The file does not verify.
     #[error("the file {FILE} of frontends' credentials is damaged: {0}")]
     Damaged(&'static str),
-    /// The runtime takes no more work.
-    #[error("this node is stopping")]
-    Stopping,
 }
 
 impl From<CodecError> for CredentialError {
@@ -70,45 +69,58 @@ impl CredentialStore {
                 tracing::debug!(frontend = %credential.frontend, %error, "other nodes are not told of a frontend that came before the restart");
             }
         }
-        Ok(Self { disk, group, stored: Mutex::new(stored), pace: Arc::default() })
+        Ok(Self { disk, group, stored: Mutex::new(stored), writing: Mutex::default(), pace: Arc::default() })
     }
 
-    /// Makes durable that the keyring tells others of this frontend, and of all others that have come meanwhile. Does nothing if that is so
-    /// already, or if the frontend has given way to later ones.
+    /// Makes durable of which frontends the keyring tells others. Does nothing if that is so already. Writes to the
+    /// disk at once: not for a task that must not block.
     ///
     /// # Errors
     /// The disk fails; then nobody may be promised anything.
-    pub async fn keep(
+    pub fn keep(&self, keyring: &NodeKeyring) -> Result<(), CredentialError> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let credentials = keyring.credentials();
+        if *self.stored() == credentials {
+            return Ok(());
+        }
+        self.write(credentials)
+    }
+
+    /// Makes durable that the keyring tells others of this frontend, and of all others that have come meanwhile. Does nothing if that is so
+    /// already, or if the frontend has given way to later ones. `None` if the runtime takes no more work.
+    ///
+    /// # Errors
+    /// The disk fails; then nobody may be promised anything.
+    pub(crate) async fn keep_in_turn(
         self: &Arc<Self>,
         keyring: &Arc<NodeKeyring>,
         credential: &Credential,
-    ) -> Result<(), CredentialError> {
+    ) -> Option<Result<(), CredentialError>> {
         let is_it =
             |kept: &Credential| (kept.frontend, &kept.certificate) == (credential.frontend, &credential.certificate);
         let is_kept = || self.stored().iter().any(is_it) || !keyring.credentials().iter().any(is_it);
         if is_kept() {
-            return Ok(());
+            return Some(Ok(()));
         }
         let mut pace = Arc::clone(&self.pace).lock_owned().await;
         if is_kept() {
-            return Ok(());
+            return Some(Ok(()));
         }
         tokio::time::sleep_until(pace.next(Instant::now())).await;
         let (store, keyring) = (Arc::clone(self), Arc::clone(keyring));
         let written = tokio::task::spawn_blocking(move || {
-            let written = store.write(&keyring);
+            let written = store.keep(&keyring);
             pace.last = Some(Instant::now());
             written
         });
-        written.await.map_err(|_| CredentialError::Stopping)?
+        written.await.ok()
     }
 
     fn stored(&self) -> MutexGuard<'_, Vec<Credential>> {
         self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self, keyring: &NodeKeyring) -> Result<(), CredentialError> {
-        let credentials = keyring.credentials();
+    fn write(&self, credentials: Vec<Credential>) -> Result<(), CredentialError> {
         self.disk.replace(FILE, &format!("{FILE}.new"), &encode(self.group, &credentials))?;
         *self.stored() = credentials;
         Ok(())
@@ -212,13 +224,13 @@ mod tests {
         credential
     }
 
-    #[tokio::test]
-    async fn others_are_told_after_a_loss_of_power_of_whom_they_were_told_before() {
+    #[test]
+    fn others_are_told_after_a_loss_of_power_of_whom_they_were_told_before() {
         let (authority, disk) = (TestAuthority::new(), MemDisk::default());
         let before = keyring(&authority);
         let store = open(&disk, &before);
         let kept = admit(&before, &authority);
-        store.keep(&before, &kept).await.unwrap();
+        store.keep(&before).unwrap();
         let forgotten = admit(&before, &authority);
         disk.crash();
         let after = NodeKeyring::new(GROUP, Vec::new(), Vec::new());
@@ -232,7 +244,7 @@ mod tests {
         let (authority, disk) = (TestAuthority::new(), MemDisk::default());
         let before = keyring(&authority);
         let store = open(&disk, &before);
-        store.keep(&before, &admit(&before, &authority)).await.unwrap();
+        store.keep_in_turn(&before, &admit(&before, &authority)).await.unwrap().unwrap();
         let whole = disk.content(FILE).unwrap();
         for at in 0..whole.len() {
             let mut bytes = whole.clone();
@@ -255,12 +267,12 @@ mod tests {
         let credential = || Credential::issue(GROUP, FrontendKey::generate().unwrap().id(), &identity).unwrap();
         let first = credential();
         keyring.admit(&first).unwrap();
-        store.keep(&keyring, &first).await.unwrap();
+        store.keep_in_turn(&keyring, &first).await.unwrap().unwrap();
         let before = disk.syncs();
         let come = async || {
             let credential = credential();
             keyring.admit(&credential).unwrap();
-            store.keep(&keyring, &credential).await.unwrap();
+            store.keep_in_turn(&keyring, &credential).await.unwrap().unwrap();
         };
         futures::future::join_all((0..50).map(|_| come())).await;
         assert_eq!(disk.syncs() - before, SYNCS_PER_WRITE);
@@ -268,7 +280,7 @@ mod tests {
         // Its signature is another each time.
         let again = Credential::issue(GROUP, first.frontend, &identity).unwrap();
         assert!(!keyring.admit(&again).unwrap());
-        store.keep(&keyring, &again).await.unwrap();
+        store.keep_in_turn(&keyring, &again).await.unwrap().unwrap();
         assert_eq!(disk.syncs() - before, SYNCS_PER_WRITE);
     }
 
@@ -283,14 +295,14 @@ mod tests {
             while began.elapsed() < Duration::from_secs(3) {
                 let credential = Credential::issue(GROUP, FrontendKey::generate().unwrap().id(), &identity).unwrap();
                 keyring.admit(&credential).unwrap();
-                store.keep(&keyring, &credential).await.unwrap();
+                store.keep_in_turn(&keyring, &credential).await.unwrap().unwrap();
             }
         };
         let other = async {
             tokio::time::sleep(Duration::from_secs(2)).await;
             let asked = Instant::now();
             let credential = admit(&keyring, &authority);
-            store.keep(&keyring, &credential).await.unwrap();
+            store.keep_in_turn(&keyring, &credential).await.unwrap().unwrap();
             assert!(asked.elapsed() < 2 * PAUSE_MAX + Duration::from_millis(500), "{:?}", asked.elapsed());
             assert!(read(&disk, GROUP).unwrap().contains(&credential));
         };

@@ -36,7 +36,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::block_catch_up::door;
-use crate::credential_store::{CredentialError, CredentialStore};
+use crate::credential_store::CredentialStore;
 use crate::fault::Faults;
 use crate::joined::{JoinedChannel, JoinedChannels};
 use crate::judge::{BodyJudge, WaitingRoom};
@@ -141,6 +141,7 @@ where
     let (answers, answer_queue) = mpsc::channel(ANSWERS_MAX);
     let (pushes, push_queue) = mpsc::channel(PUSHES_MAX);
     let work = host.verify.client(owner.clone());
+    let work = if caller.is_member() { work.of_member() } else { work };
     let seat = work.sit(host.view.group(), frontend);
     // The session stands before the frontend is welcomed, so that no answer is lost between the two.
     host.table.insert(frontend, owner, answers.clone());
@@ -190,7 +191,8 @@ impl SessionHost {
             return Err("the credential's certificate is not the one of this connection".to_owned());
         }
         let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
-        self.check_session(&reader)?;
+        // Anybody can come so far, and is not told the names of channels.
+        self.check_session(&reader).map_err(|_| NO_SESSION)?;
         self.admit_credential(&hello.credential).await?;
         let owner = Spki::of_certificate(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
@@ -200,10 +202,10 @@ impl SessionHost {
     /// durable before it is welcomed, and so before it is promised anything.
     async fn admit_credential(&self, credential: &Credential) -> Result<(), String> {
         self.keyring.admit(credential).map_err(|error| error.to_string())?;
-        match self.credentials.keep(&self.keyring, credential).await {
-            Ok(()) => Ok(()),
-            Err(error @ CredentialError::Stopping) => Err(error.to_string()),
-            Err(error) => {
+        match self.credentials.keep_in_turn(&self.keyring, credential).await {
+            Some(Ok(())) => Ok(()),
+            None => Err("this node is stopping".to_owned()),
+            Some(Err(error)) => {
                 self.faults.report(error.into());
                 Err("this node cannot write to its disk".to_owned())
             }
@@ -455,6 +457,9 @@ async fn write_all<W: AsyncWrite + Unpin>(
         writer.write_frame(frame).await?;
     }
 }
+
+const NO_SESSION: &str =
+    "no channel of this ordering group names an orderer organisation whose TLS authority issued this certificate";
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -12,7 +12,8 @@
 //! The third line is for a consenter that is removed. It has ordered these blocks with us, the one that removed it included, and knows what is in them. It
 //! needs our signatures to certify that one, and so to leave the group in good order, however late it comes.
 //!
-//! A member is known by its TLS key when it connects, and by its pinned key from then on: a new TLS key ends no connection that stands.
+//! A member is known by its TLS key when it connects, and by its pinned key from then on: a new TLS key ends no connection that stands. A group at rest
+//! remembers TLS keys that were replaced since; whoever connects with one of them is no consenter for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -70,6 +71,8 @@ enum Who {
         certificate: Option<Box<Certificate>>,
         /// The pinned key of the member of the group that it is, if it is one.
         member: Option<Bytes>,
+        /// Did the newest configuration of some channel name its TLS key when it came?
+        was_named: bool,
     },
 }
 
@@ -85,7 +88,9 @@ impl Reader {
                 let key = Spki::of_certificate(certificate)?;
                 let certificate = Certificate::from_der(certificate).ok().map(Box::new);
                 let member = host.member_of_key(&key).map(|member| member.pinned_key().clone());
-                Who::Other { key, certificate, member }
+                let names = |config: &Arc<ChannelConfig>| config.consenters().iter().any(|it| has_tls_key(it, &key));
+                let was_named = member.is_some() && host.newest_configs().iter().any(names);
+                Who::Other { key, certificate, member, was_named }
             }
         };
         Ok(Self { who, judged: Mutex::default() })
@@ -94,6 +99,11 @@ impl Reader {
     /// Is it our own process?
     pub(super) const fn is_ours(&self) -> bool {
         matches!(self.who, Who::Ours)
+    }
+
+    /// Is it a member of the group?
+    pub(super) const fn is_member(&self) -> bool {
+        matches!(self.who, Who::Ours | Who::Other { member: Some(_), .. })
     }
 
     /// What it may have of this channel now. May read files.
@@ -143,10 +153,9 @@ impl Reader {
 impl Who {
     /// The rule.
     fn judge(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
-        let Self::Other { key, certificate, member } = self else { return Ok(Right::Consenter) };
+        let Self::Other { key, certificate, member, was_named } = self else { return Ok(Right::Consenter) };
         let is_caller = |consenter: &Consenter| {
-            let tls = [&consenter.client_tls_cert, &consenter.server_tls_cert];
-            member.as_ref() == Some(consenter.pinned_key()) || tls.iter().any(|known| known.spki_der() == key.der())
+            (*was_named && member.as_ref() == Some(consenter.pinned_key())) || has_tls_key(consenter, key)
         };
         let has_issued = |certificate: &Certificate| {
             let mut organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
@@ -164,6 +173,10 @@ impl Who {
     }
 }
 
+fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
+    [&consenter.client_tls_cert, &consenter.server_tls_cert].iter().any(|known| known.spki_der() == key.der())
+}
+
 impl SessionHost {
     /// May this caller have a session with the group? Members may, for as long as there is the group, and whoever may read one of its channels.
     ///
@@ -171,9 +184,7 @@ impl SessionHost {
     /// Why not, for the caller.
     pub(super) fn check_session(&self, reader: &Reader) -> Result<(), String> {
         let configs = self.newest_configs();
-        if matches!(reader.who, Who::Ours | Who::Other { member: Some(_), .. })
-            || configs.iter().any(|config| reader.who.judge(config).is_ok())
-        {
+        if reader.is_member() || configs.iter().any(|config| reader.who.judge(config).is_ok()) {
             return Ok(());
         }
         let why = configs.iter().find_map(|config| reader.who.judge(config).err());

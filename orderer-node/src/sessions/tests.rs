@@ -199,7 +199,7 @@ async fn an_organisation_that_a_config_block_removes_is_sent_neither_it_nor_what
     node.configure(config);
     assert_eq!(stays.pushed_numbers(2).await, [3, 4]);
     let again = node.greet(&leaving).await.refusal().await;
-    assert!(again.contains("organisation"), "{again}");
+    assert!(again.contains("organisation") && !again.contains("ch1"), "{again}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -317,6 +317,26 @@ async fn a_consenter_reads_blocks_until_it_is_removed_and_a_new_key_of_another_e
     assert_eq!(renews.read(4).await, (vec![4], None), "connections that stand stay");
     let mut again = node.reading(&world.tls[3]).await;
     assert!(again.read(1).await.1.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_key_that_was_replaced_reads_nothing_through_a_group_that_remembers_it() {
+    let world = World::of_two_organizations(&[]);
+    let ledger = world.ledger();
+    world.grow(&ledger, 3, 0);
+    let node = Node::start(&world, &ledger).await;
+    node.move_away(&ledger);
+    let renewed = world.tls_pem_of(0);
+    let (config, renewal) = world.changed(1, |profile| {
+        profile.consenters.pop();
+        profile.consenters[2].client_tls_cert_pem = renewed.clone();
+        profile.consenters[2].server_tls_cert_pem = renewed;
+    });
+    world.append(&ledger, 3, vec![renewal]);
+    node.configure(config);
+    let (numbers, refusal) = node.reading(&world.tls[2]).await.read(1).await;
+    assert!(numbers.is_empty() && refusal.is_some(), "{numbers:?}");
+    assert_eq!(node.reading(&world.tls[0]).await.read(1).await, (vec![1, 2, 3], None), "a member that is late");
 }
 
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -4,13 +4,17 @@
 //! may have. Large frames wait for their turn before their bytes are read.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
+use frontend_shim::node_limits::SILENCE_MAX;
 use frontend_shim::tls::Spki;
 use mod_smart::{FrontendId, GroupId};
 use tokio::io::AsyncRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::WorkPool;
@@ -23,6 +27,8 @@ pub(super) struct Clients {
     room: Arc<Semaphore>,
     /// Large jobs that may be worked on at a time: fewer than there are threads.
     large: Arc<Semaphore>,
+    /// Large frames of all that are no members.
+    large_frames: Arc<Semaphore>,
 }
 
 /// What is one client's.
@@ -39,6 +45,8 @@ pub struct ClientWork {
     pool: WorkPool,
     owner: Spki,
     share: Arc<Share>,
+    /// The turns for large frames that it shares with others, unless it is a member.
+    common_frames: Option<Arc<Semaphore>>,
 }
 
 /// Room for one job of a client; to be kept until its result has been handed on.
@@ -60,7 +68,7 @@ pub struct Seat {
 }
 
 /// A frame, and the client's turn to have a large one; to be kept until there is room for it.
-pub type ReadFrame = (Option<Frame>, Option<OwnedSemaphorePermit>);
+pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
 
 impl Clients {
     /// Of a pool with so many threads.
@@ -69,6 +77,7 @@ impl Clients {
             shares: Mutex::default(),
             room: Arc::new(Semaphore::new(CLIENTS_BYTES_MAX)),
             large: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
+            large_frames: Arc::new(Semaphore::new(COMMON_LARGE_FRAMES_MAX)),
         }
     }
 
@@ -91,7 +100,14 @@ impl Clients {
 impl ClientWork {
     pub(super) fn new(pool: WorkPool, owner: Spki) -> Self {
         let share = pool.clients.share(&owner);
-        Self { pool, owner, share }
+        let common_frames = Some(Arc::clone(&pool.clients.large_frames));
+        Self { pool, owner, share, common_frames }
+    }
+
+    /// Of a member of the group. There are few, so its large frames wait for nobody else's.
+    #[must_use]
+    pub fn of_member(self) -> Self {
+        Self { common_frames: None, ..self }
     }
 
     /// Waits until one more job with so many bytes may be under way.
@@ -110,16 +126,20 @@ impl ClientWork {
     /// The next frame of a session. A client has few large ones in memory that wait for room, whatever number of sessions it has.
     ///
     /// # Errors
-    /// See [`FrameReader::read_frame`].
+    /// See [`FrameReader::read_frame`]; and a large frame that stands still.
     pub async fn read_frame<R: AsyncRead + Unpin>(&self, reader: &mut FrameReader<R>) -> Result<ReadFrame, FrameError> {
         reader.allow(SMALL_BYTES_MAX);
         match reader.read_frame().await {
             Err(FrameError::TooLong { .. }) => {}
             read => return Ok((read?, None)),
         }
-        let turn = Arc::clone(&self.share.large_frames).acquire_owned().await.ok();
+        // First its own, as with room.
+        let mut turn = Vec::new();
+        for turns in std::iter::once(&self.share.large_frames).chain(&self.common_frames) {
+            turn.extend(Arc::clone(turns).acquire_owned().await);
+        }
         reader.allow(FRAME_BYTES_MAX);
-        Ok((reader.read_frame().await?, turn))
+        Ok((read_while_it_goes_on(reader, SILENCE_MAX).await?, Some(turn)))
     }
 
     /// Begins a session of a frontend. An earlier one ends: its connection was lost without our notice.
@@ -162,6 +182,22 @@ impl Drop for Seat {
     }
 }
 
+/// Reads a frame unless it stands still: a connection that was lost without our notice must not keep a turn for ever.
+pub(super) async fn read_while_it_goes_on<R: AsyncRead + Unpin>(
+    reader: &mut FrameReader<R>,
+    patience: Duration,
+) -> Result<Option<Frame>, FrameError> {
+    loop {
+        let before = reader.arrived_bytes();
+        if let Ok(read) = timeout(patience, reader.read_frame()).await {
+            return read;
+        }
+        if reader.arrived_bytes() < before + FRAME_STEP_BYTES {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the rest of a large frame does not come").into());
+        }
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -177,6 +213,12 @@ pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
 /// Large frames that a client may have in memory, unfinished or without room.
 pub const LARGE_FRAMES_MAX: usize = 2;
+
+/// The same for all clients that are no members: an organisation can issue as many certificates as it likes.
+pub(super) const COMMON_LARGE_FRAMES_MAX: usize = 8;
+
+/// A large frame goes on if so many bytes of it arrive.
+const FRAME_STEP_BYTES: usize = 256 << 10;
 
 /// What the smallest job counts for, so that the number of jobs is bounded as well.
 pub(super) const JOB_BYTES_MIN: usize = 64 << 10;

@@ -16,8 +16,6 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::block_catch_up::tests::world::World;
-use crate::keys::NodeKeyring;
-use crate::keys::test_authority::TestAuthority;
 use crate::sessions::{self, Caller, SessionHost};
 
 fn key(number: u8) -> Spki {
@@ -68,13 +66,6 @@ async fn large_work_leaves_a_thread_to_small_work() {
     let room = pool.client(key(4)).room(1 << 20).await.unwrap();
     assert_eq!(timeout(Duration::from_secs(10), room.run(|| 7)).await.unwrap(), Some(7));
     drop(done);
-}
-
-/// A node that lets frontends of `authority` in.
-fn host(world: &World, authority: &TestAuthority) -> Arc<SessionHost> {
-    let host = Arc::into_inner(world.host(1, &world.ledger())).unwrap();
-    let keyring = NodeKeyring::new(host.view.group(), Vec::new(), vec![authority.msp("OrdererMSP")]);
-    Arc::new(SessionHost { keyring: Arc::new(keyring), ..host })
 }
 
 /// The system takes twice as many.
@@ -146,14 +137,14 @@ impl Session {
 
 #[tokio::test]
 async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_room_of_others_by_whatever_number_of_sessions() {
-    let (world, authority) = (World::new(), TestAuthority::new());
-    let host = host(&world, &authority);
+    let world = World::of_two_organizations(&[]);
+    let host = world.host(1, &world.ledger());
     // Nothing is checked meanwhile.
     let (done, working) = std::sync::mpsc::channel::<()>();
     let checks = host.verify.clone();
     let checking = tokio::spawn(async move { checks.run(move || working.recv()).await });
 
-    let greedy = authority.issue("greedy");
+    let greedy = world.tls_of(0);
     let (mut sessions, mut taken) = (Vec::new(), 0);
     for _ in 0..4 {
         let mut session = Session::begin(&host, &greedy, &FrontendKey::generate().unwrap()).await;
@@ -164,7 +155,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_room_of_others_by
     let expected = (1 + LARGE_FRAMES_MAX) * (24 << 20);
     assert!((expected..expected + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
 
-    let mut other = Session::begin(&host, &authority.issue("other"), &FrontendKey::generate().unwrap()).await;
+    let mut other = Session::begin(&host, &world.tls_of(0), &FrontendKey::generate().unwrap()).await;
     let taken = other.flood(1 << 20).await;
     assert!((CLIENT_BYTES_MAX..CLIENT_BYTES_MAX + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
     drop(done);
@@ -173,9 +164,9 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_room_of_others_by
 
 #[tokio::test]
 async fn the_newest_session_of_a_frontend_wins_and_those_of_others_stay() {
-    let (world, authority) = (World::new(), TestAuthority::new());
-    let host = host(&world, &authority);
-    let (identity, other) = (authority.issue("frontend"), authority.issue("other"));
+    let world = World::of_two_organizations(&[]);
+    let host = world.host(1, &world.ledger());
+    let (identity, other) = (world.tls_of(0), world.tls_of(0));
     let key = FrontendKey::generate().unwrap();
     let mut lost = Session::begin(&host, &identity, &key).await;
     let mut beside = Session::begin(&host, &identity, &FrontendKey::generate().unwrap()).await;
@@ -198,4 +189,29 @@ async fn a_frame_of_any_size_is_read() {
         assert_eq!((frame.unwrap().payload.len(), turn.is_some()), (size, size >= SMALL_BYTES_MAX));
     }
     assert!(client.read_frame(&mut reader).await.unwrap().0.is_none());
+}
+
+#[tokio::test]
+async fn many_certificates_have_few_large_frames_in_memory_and_members_do_not_wait_for_them() {
+    let pool = WorkPool::start("test", 1, 4).unwrap();
+    let frame = encode_frame(9, &[&vec![1; SMALL_BYTES_MAX]]);
+    let read = async |client: ClientWork| client.read_frame(&mut FrameReader::new(&frame[..], 100)).await.unwrap();
+    let mut held = Vec::new();
+    for number in 0..client::COMMON_LARGE_FRAMES_MAX {
+        held.push(read(pool.client(key(number as u8))).await);
+    }
+    assert!(timeout(Duration::from_millis(50), read(pool.client(key(100)))).await.is_err());
+    assert!(read(pool.client(key(101)).of_member()).await.0.is_some());
+    held.pop();
+    assert!(read(pool.client(key(100))).await.0.is_some());
+}
+
+#[tokio::test]
+async fn a_large_frame_that_stands_still_is_given_up() {
+    let frame = encode_frame(9, &[&vec![1; SMALL_BYTES_MAX]]);
+    let (mut near, far) = tokio::io::duplex(frame.len());
+    near.write_all(&frame[..frame.len() / 2]).await.unwrap();
+    let mut reader = FrameReader::new(far, frame.len());
+    let error = client::read_while_it_goes_on(&mut reader, Duration::from_millis(20)).await.unwrap_err();
+    assert!(error.to_string().contains("does not come"), "{error}");
 }
