@@ -12,6 +12,7 @@ mod door;
 mod folders;
 mod lies;
 mod life;
+mod limits;
 mod lives;
 mod misleading;
 mod new_tls;

@@ -1,0 +1,296 @@
+//! The doors of the real program, under a limit on its memory: what strangers and a lying node can take of it, and that a gateway has what it needs.
+//!
+//! Everybody comes from one address, as behind a proxy.
+
+mod bare;
+
+use std::process::Command;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use fabric_proto::common::{Block, Status};
+use frontend_shim::block_reading::Told;
+use frontend_shim::certainty::Certainty;
+use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
+use frontend_shim::descriptors;
+use frontend_shim::frame::{Push, Read, ToFrontend, ToNode, VERSION, Welcome};
+use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader};
+use frontend_shim::group::{OrderingGroup, ordering_group};
+use frontend_shim::service::{BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH};
+use frontend_shim::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust};
+use frontend_shim::tls_identity::TlsIdentity;
+use futures::future::join_all;
+use futures::stream::{self, StreamExt as _};
+use integration::binary;
+use integration::material::{self, Cutting};
+use integration::ports::free_ports;
+use integration::site::{PATIENCE, wait_until};
+use prost::Message as _;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tonic::{Code, Streaming};
+
+use self::bare::{Bare, Io};
+use crate::admin::join;
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_are_never_finished_take_little_memory_and_keep_no_envelope_out() {
+    let node = Node::alone().await;
+    let mut bare = node.bare().await.unwrap();
+    let longest = [BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH].map(|path| (path, 100 * MIB, 2));
+    for (path, length, count) in longest.into_iter().chain([(BROADCAST_PATH, 9 * MIB, 50)]) {
+        for _ in 0..count {
+            let stream = bare.open(path, 1).await.unwrap();
+            bare.send(stream, length, length - 1).await.expect("the node lives");
+        }
+    }
+    node.has_never_had(350);
+    node.serves().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_are_only_announced_hold_up_no_ordinary_envelope() {
+    let node = Node::alone().await;
+    let mut bare = node.bare().await.unwrap();
+    // The shorter ones take what the longer ones have left.
+    for (length, count) in [(64 << 10, 2_100), (10, 300)] {
+        let last = bare.open(BROADCAST_PATH, count).await.unwrap();
+        for before in 0..count {
+            bare.send(last - 2 * before, length, 0).await.unwrap();
+        }
+    }
+    bare.open(BROADCAST_PATH, 1).await.unwrap();
+    assert_eq!(ask(&node.client().await, node.0.user.transaction_of_size(3_000)).await, Ok(Status::Success));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
+    let node = Node::alone().await;
+    let mut bare = node.bare().await.unwrap();
+    let stream = bare.open(BROADCAST_PATH, 1).await.unwrap();
+    bare.send(stream, 100 * MIB, 100 * MIB).await.unwrap();
+    // It is not read if the first is refused by then.
+    let _ = timeout(Duration::from_secs(1), bare.send(stream, 64 * MIB, 64 * MIB)).await;
+    node.serves().await;
+    node.has_never_had(150);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_streams_give_way_to_a_client_of_the_same_address() {
+    let node = Node::alone().await;
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        let mut bare = node.bare().await.unwrap();
+        for _ in 0..bare.streams_max() / 1_000 {
+            bare.open(BROADCAST_PATH, 1_000).await.expect("the node lives");
+        }
+        held.push(bare);
+    }
+    node.serves().await;
+    node.has_never_had(600);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_of_strangers_give_way_and_that_of_a_client_stays() {
+    // Fewer open files leave fewer places to fill.
+    let node = Node::start(&[1], "ulimit -n 300;").await;
+    node.serves().await;
+    let (envelopes, sent) = futures::channel::mpsc::unbounded();
+    let mut answers = node.client().await.broadcast(sent).await.unwrap();
+    let mut is_served = async || {
+        envelopes.unbounded_send(node.0.user.transaction_of_size(10)).unwrap();
+        assert_eq!(answer(&mut answers).await, Ok(Status::Success));
+    };
+    is_served().await;
+    let stranger = async |_| {
+        let mut bare = node.bare().await?;
+        bare.open(DELIVER_PATH, 1).await.map(|_| bare)
+    };
+    let held: Vec<_> = stream::iter(0..300).map(stranger).buffer_unordered(50).collect().await;
+    assert!(held.iter().flatten().count() >= 60);
+    node.serves().await;
+    is_served().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of_nobody() {
+    descriptors::raise_limit();
+    let node = Node::start(&[1, 2, 3, 4], "").await;
+    let made = rcgen::generate_simple_self_signed(["nobody".to_owned()]).unwrap();
+    let nobody =
+        TlsIdentity::from_pem(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).unwrap();
+    let dialled = stream::iter(0..1_030).map(|_| node.dial(Some(&nobody), ALPN_FRONTEND));
+    let _held: Vec<_> = dialled.buffer_unordered(16).collect().await;
+    let mut consenter = node.dial(Some(&identity_of(2)), ALPN_FRONTEND).await.unwrap();
+    say(&mut consenter, ToNode::Read(Read { version: VERSION, group: node.group().id() }).encode()).await;
+    let told = FrameReader::new(consenter, FRAME_BYTES_MAX).read_frame().await.unwrap().expect("an answer");
+    assert_eq!(Told::decode(told).unwrap(), Told::Welcome);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lying_node_pushes_does_not_stay_in_memory() {
+    let node = Node::start(&[1, 2, 3, 4], "").await;
+    let (reading, mut session) = tokio::io::split(node.session_with_node_2().await);
+    let welcome = Welcome { version: VERSION, replica: node.group().replica_of(2).unwrap(), channels: Vec::new() };
+    say(&mut session, ToFrontend::Welcome(welcome).encode()).await;
+    let mut reader = FrameReader::new(reading, FRAME_BYTES_MAX);
+    while !matches!(ToNode::decode(reader.read_frame().await.unwrap().unwrap()), Ok(ToNode::Subscribe { .. })) {}
+    let body = Bytes::from(vec![7; 4 * MIB]);
+    for number in 2..80 {
+        let push = Push {
+            channel: ChannelId::new(CHANNEL).unwrap(),
+            number,
+            certainty: Certainty::Decided,
+            previous_hash: [1; 32],
+            data_hash: [2; 32],
+            metadata_value: Bytes::from_static(b"value"),
+            signature: Bytes::from_static(b"signature"),
+            body: Some(body.clone()),
+        };
+        say(&mut session, ToFrontend::Push(push).encode()).await;
+    }
+    node.has_never_had(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lying_node_says_is_no_line_of_the_log() {
+    let node = Node::start(&[1, 2, 3, 4], "").await;
+    let mut session = node.session_with_node_2().await;
+    say(&mut session, ToFrontend::Refused("no\nforged".to_owned()).encode()).await;
+    wait_until("the refusal is logged", async || Ok(node.0.said(1).contains("forged"))).await.unwrap();
+    assert!(!node.0.said(1).contains("\nforged"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_thousand_streams_of_one_gateway_are_served_at_a_time() {
+    let node = Node::alone().await;
+    let gateway = node.client().await;
+    // None is closed before the last is answered.
+    let envelopes = Vec::from_iter((0..10_000).map(|_| node.0.user.transaction_of_size(3_000)));
+    let mut streams = join_all(envelopes.into_iter().map(|envelope| open(&gateway, envelope))).await;
+    for stream in &mut streams {
+        assert_eq!(answer(stream.as_mut().unwrap()).await, Ok(Status::Success));
+    }
+    node.has_never_had(600);
+}
+
+/// Those that wait for room share the window of their connection with those that have it.
+#[tokio::test(flavor = "multi_thread")]
+async fn more_long_messages_of_one_gateway_than_there_is_room_for_do_not_stop_each_other() {
+    let node = Node::alone().await;
+    let gateway = node.client().await;
+    assert_eq!(ask(&gateway, node.0.user.transaction_of_size(10)).await, Ok(Status::Success));
+    let long = Bytes::from(vec![0xff; 6 * MIB]);
+    let answers = join_all((0..70).map(|_| ask(&gateway, long.clone()))).await;
+    let count = |wanted| answers.iter().filter(|answer| **answer == wanted).count();
+    let (judged, sent_away) = (count(Ok(Status::BadRequest)), count(Err(Code::Unavailable)));
+    assert!(judged >= 45 && judged + sent_away == answers.len(), "{answers:?}");
+}
+
+/// Node 1, the only one that runs. The system ends it when it takes more memory than it may.
+struct Node(Orderers);
+
+impl Node {
+    /// It orders a channel by itself.
+    async fn alone() -> Self {
+        let node = Self::start(&[1], "").await;
+        node.serves().await;
+        node
+    }
+
+    /// In a channel of these consenters, with these commands of the shell before it.
+    async fn start(consenters: &[u16], before: &str) -> Self {
+        let (port, cutting) = (free_ports(24).unwrap(), Cutting { message_count_max: 500, ..Cutting::default() });
+        let genesis = material::genesis_of(CHANNEL, port, &cutting, consenters).unwrap();
+        let mut orderers = Orderers::prepare(port, genesis).await;
+        // What is only reserved counts too: the stacks of threads, and what the allocator takes ahead, by default a GiB.
+        let limit_kib = (MEMORY_MIB + 16 * std::thread::available_parallelism().unwrap().get()) << 10;
+        let script =
+            format!("set -e; {before} ulimit -c 0; ulimit -d {limit_kib}; MIMALLOC_ARENA_RESERVE=64MiB exec \"$0\"");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &script]).arg(binary::orderer().unwrap());
+        orderers.start_by(1, command).await;
+        assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+        Self(orderers)
+    }
+
+    /// A client who comes now has an envelope taken; it may have to try again, as clients do.
+    async fn serves(&self) {
+        timeout(PATIENCE, self.0.order(1, 1)).await.expect("an envelope is taken");
+    }
+
+    /// Its resident memory was below so many MiB all the time.
+    fn has_never_had(&self, mib: usize) {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.process(1).id())).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node lives");
+        let peak = peak.trim().trim_end_matches(" kB").parse::<usize>().unwrap() >> 10;
+        println!("{peak} MiB at most");
+        // Each thread has a heap of its own.
+        assert!(peak < mib + 4 * std::thread::available_parallelism().unwrap().get(), "{peak} MiB");
+    }
+
+    fn group(&self) -> OrderingGroup {
+        ordering_group(&ChannelConfig::from_block(&Block::decode(self.0.genesis.clone()).unwrap()).unwrap()).unwrap()
+    }
+
+    async fn client(&self) -> AtomicBroadcastClient {
+        self.0.endpoint(1).connect().await.unwrap().channel().into()
+    }
+
+    async fn bare(&self) -> Option<Bare> {
+        Bare::over(self.dial(None, ALPN_GRPC).await?).await
+    }
+
+    async fn dial(&self, identity: Option<&TlsIdentity>, protocol: &[u8]) -> Option<impl Io + use<>> {
+        let trust = ServerTrust::Pinned(identity_of(1).spki().unwrap());
+        tls::dial(&self.0.address(1), tls::client_config(identity, protocol, trust).unwrap()).await.ok()
+    }
+
+    /// Stands where node 2 should, with its key, until the frontend of node 1 has said hello.
+    async fn session_with_node_2(&self) -> impl Io + use<> {
+        let listener = TcpListener::bind(self.0.address(2)).await.unwrap();
+        let config = tls::server_config(&identity_of(2), &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
+        loop {
+            let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+            if let Ok(mut session) = tls::accept(stream, config.clone()).await
+                && let Ok(Some(first)) = FrameReader::new(&mut session, FRAME_BYTES_MAX).read_frame().await
+                && let Ok(ToNode::Hello(_)) = ToNode::decode(first)
+            {
+                return session;
+            }
+        }
+    }
+}
+
+fn identity_of(id: u32) -> TlsIdentity {
+    let folder = material::orderer(id).join("tls");
+    TlsIdentity::load(&folder.join("server.crt"), &folder.join("server.key")).unwrap()
+}
+
+async fn say(connection: &mut (impl AsyncWrite + Unpin), frame: Bytes) {
+    connection.write_all(&frame).await.unwrap();
+    connection.flush().await.unwrap();
+}
+
+/// A stream with one envelope, which stays open.
+async fn open(client: &AtomicBroadcastClient, envelope: Bytes) -> Result<Streaming<Bytes>, Code> {
+    client.clone().broadcast(stream::iter([envelope]).chain(stream::pending())).await.map_err(|status| status.code())
+}
+
+async fn answer(stream: &mut Streaming<Bytes>) -> Result<Status, Code> {
+    let message = timeout(PATIENCE, stream.message()).await.expect("an answer").map_err(|status| status.code())?;
+    Ok(broadcast_response(message.unwrap()).unwrap().status())
+}
+
+async fn ask(client: &AtomicBroadcastClient, envelope: Bytes) -> Result<Status, Code> {
+    answer(&mut open(client, envelope).await?).await
+}
+
+const MIB: usize = 1 << 20;
+
+/// What the program may have, beside the stacks of its threads.
+const MEMORY_MIB: usize = 1024;
