@@ -74,8 +74,11 @@ async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
     let stream = bare.open(BROADCAST_PATH, 1).await.unwrap();
     bare.send(stream, 100 * MIB, 100 * MIB).await.unwrap();
     // It is not read if the first is refused by then.
-    let _ = timeout(Duration::from_secs(1), bare.send(stream, 64 * MIB, 64 * MIB)).await;
-    node.serves().await;
+    let _ = timeout(Duration::from_secs(2), bare.send(stream, 64 * MIB, 64 * MIB)).await;
+    // The first may have come before the end of the garbage.
+    for _ in 0..2 {
+        node.serves().await;
+    }
     node.has_never_had(150);
 }
 
