@@ -44,7 +44,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
     assert!(since.elapsed() > Duration::from_millis(1500), "ten in a second: {:?}", since.elapsed());
     broadcast(&endpoint, envelopes(1, 15_000)).await.unwrap();
     let refused = broadcast(&endpoint, envelopes(1, 25_000)).await.unwrap_err();
-    assert!(format!("{refused:#}").contains("too large"), "{refused:#}");
+    assert!(format!("{refused:#}").contains("larger than max"), "{refused:#}");
 
     let (since, mut buffer) = (Instant::now(), [0; 65_536]);
     loop {
