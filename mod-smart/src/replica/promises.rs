@@ -26,6 +26,8 @@ pub(super) struct Promises {
     forgetful: BTreeSet<ReplicaId>,
     /// When it last told another replica that speaks again what waits here.
     offered: BTreeMap<ReplicaId, Time>,
+    /// How many questions of each in a row got no offer.
+    put_off: BTreeMap<ReplicaId, u8>,
 }
 
 /// How far a silent replica is with its promises.
@@ -151,9 +153,12 @@ impl Replica {
     /// Tells a silent replica what waits here, even if that is nothing: it waits for the answer.
     pub(super) fn offer_promised(&mut self, now: Time, to: ReplicaId, actions: &mut Vec<Action>) {
         // What was promised in a session that has ended can be offered only once it waits under our own name. The other asks again.
-        if self.ended_at.is_some() || self.pending.has_promises_to_renew() {
+        let put_off = self.promises.put_off.entry(to).or_default();
+        if *put_off < PUT_OFF_MAX && (self.ended_at.is_some() || self.pending.has_promises_to_renew()) {
+            *put_off += 1;
             return;
         }
+        *put_off = 0;
         let peer = self.peers.entry(to).or_default();
         if peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
             let foremost = self.pending.foremost(BATCH_REQUESTS_MAX);
@@ -235,6 +240,9 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
     }
 }
 
+/// A client can end sessions all the time, and must not keep all other requests from being offered.
+const PUT_OFF_MAX: u8 = 2;
+
 /// So many offers of one replica are kept while its answer does not come.
 const OFFERS_MAX: usize = 4;
 
@@ -269,9 +277,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_offered_until_the_requests_of_ended_sessions_are_looked_after() {
+    fn an_offer_waits_for_the_requests_of_ended_sessions_but_not_for_ever() {
         let (mut replica, mut actions) = (replica(), Vec::new());
-        for (ended_at, offers) in [(Some(Time(0)), 0), (None, 1)] {
+        let ended = Some(Time(0));
+        for (ended_at, offers) in [(ended, 0), (None, 1), (ended, 1), (ended, 1), (ended, 2)] {
             replica.ended_at = ended_at;
             replica.offer_promised(Time(1), ReplicaId(1), &mut actions);
             assert_eq!(actions.len(), offers);
