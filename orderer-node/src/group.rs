@@ -316,6 +316,10 @@ async fn follow_mesh(
                 Ok(false) => return,
                 Err(error) => return sessions.faults.report(Fault::Journal(JournalError::Disk(error))),
             }
+            // Any signature passes as that one's. Nodes of the first release would refuse our proofs with such a vote in them.
+            if sessions.keyring.is_convicted(from) {
+                return seen.misbehaviour.note(from, "two vote keys");
+            }
             match opened {
                 Some(Opened::Good(message)) => {
                     if let Message::Vote(signed) = message.value() {

@@ -212,6 +212,11 @@ impl NodeKeyring {
         self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
     }
 
+    /// Has this replica bound two vote keys?
+    pub(crate) fn is_convicted(&self, replica: ReplicaId) -> bool {
+        self.votes.load().get(replica.index()).and_then(Option::as_ref).is_some_and(|bound| bound.conflicting.is_some())
+    }
+
     /// Is the vote key of every member known?
     pub(crate) fn knows_all(&self) -> bool {
         self.votes.load().iter().all(Option::is_some)
@@ -335,6 +340,7 @@ mod tests {
             assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
             assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));
             assert!(!holds(hearer, 1, &vote_keys[0]), "nobody signs for a correct replica");
+            assert!(hearer.is_convicted(ReplicaId(0)) && !hearer.is_convicted(ReplicaId(1)));
             assert_eq!(hearer.binding_count(), 3, "two are kept, however many there are");
         }
     }

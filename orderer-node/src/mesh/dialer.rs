@@ -146,17 +146,17 @@ async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, 
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let (frames, is_consensus) = tokio::select! {
-            // A vote key goes before the proofs that need it.
-            biased;
-            () = gossip.changed() => (gossip.news(), false),
-            _ = pings.tick() => (vec![MeshFrame::Ping.encode()], false),
+        let (mut frames, is_consensus) = tokio::select! {
             frame = peer.outbox.next() => match frame {
                 Some(first) => (waiting(peer, first), true),
                 None => return LinkEnd::Closed,
             },
+            () = gossip.changed() => (gossip.news(), false),
+            _ = pings.tick() => (vec![MeshFrame::Ping.encode()], false),
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
+        // A vote key goes before the proofs that need it.
+        frames.splice(..0, gossip.new_vote_keys());
         let writing = write_all(&mut writer, frames);
         match timeout(shared.limits.write_time_max(bytes), writing).await {
             Ok(Ok(())) if is_consensus => peer.meter.on_sent(count as u64, bytes as u64),

@@ -43,14 +43,19 @@ impl Gossip {
         }
     }
 
+    /// The frames that tell the vote keys that have not been told. Cheap if there are none.
+    pub(super) fn new_vote_keys(&mut self) -> Vec<Bytes> {
+        if self.vote_keys.len() == self.keyring.binding_count() {
+            return Vec::new();
+        }
+        let mut new = self.keyring.bindings();
+        new.retain(|it| self.vote_keys.insert((it.replica, it.vote_key.0)) && !self.ends.contains(&it.replica));
+        new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
+    }
+
     /// The frames that tell what has not been told.
     pub(super) fn news(&mut self) -> Vec<Bytes> {
-        let mut frames = Vec::new();
-        for binding in self.keyring.bindings() {
-            if !self.ends.contains(&binding.replica) && self.vote_keys.insert((binding.replica, binding.vote_key.0)) {
-                frames.push(MeshFrame::Binding(binding).encode());
-            }
-        }
+        let mut frames = self.new_vote_keys();
         let group = self.keyring.group();
         let mut told = BTreeSet::new();
         for credential in self.keyring.credentials() {
