@@ -5,8 +5,8 @@ use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::ChannelId;
 use fabric_proto::block::{data_hash, is_config};
-use fabric_proto::common::{Block, BlockHeader};
-use fabric_proto::metadata::last_config_index;
+use fabric_proto::common::{Block, BlockHeader, Metadata};
+use fabric_proto::metadata::{last_config_index, parse_signatures_slot, signatures_slot};
 use frontend_shim::ledger::{Ledger, LedgerError};
 use prost::Message as _;
 
@@ -82,12 +82,17 @@ impl VerifiedChain {
             }
             None => check_first(block)?,
         };
-        let slot0 = block.metadata.as_ref().and_then(|metadata| metadata.metadata.first()).cloned().unwrap_or_default();
-        if slot0.len() > SIGNATURES_BYTES_MAX {
-            return Err(format!("its signatures take {} bytes, and {SIGNATURES_BYTES_MAX} are allowed", slot0.len()));
+        let mut block = block.clone();
+        let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
+        if bytes > SIGNATURES_BYTES_MAX {
+            return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
         }
+        if let Some(rules) = &self.rules {
+            rules.keep_good_signatures(&mut block);
+        }
+        let slot0 = block.metadata.as_ref().and_then(|metadata| metadata.metadata.first()).cloned().unwrap_or_default();
         let config = if is_config(block.entries()) {
-            let config = ChannelConfig::from_block(block).map_err(|why| why.to_string())?;
+            let config = ChannelConfig::from_block(&block).map_err(|why| why.to_string())?;
             if config.channel_id() != channel {
                 return Err(format!("it configures the channel {}", config.channel_id()));
             }
@@ -141,9 +146,21 @@ impl Rules {
     fn new(config: ChannelConfig) -> Self {
         Self { verifier: BlockVerifier::new(&config), config }
     }
+
+    /// Peers pass over signatures that count for nothing, so a source can add some. Members would hold them against whoever hands them on.
+    fn keep_good_signatures(&self, block: &mut Block) {
+        let (Some(header), Some(metadata)) = (&block.header, &mut block.metadata) else { return };
+        let Ok(Metadata { value, mut signatures }) = parse_signatures_slot(metadata) else { return };
+        let (der, mut signers) = (header.der(), Vec::new());
+        signatures.retain(|signature| {
+            let signer = self.verifier.verify_signature(&der, &value, signature).ok();
+            signer.filter(|signer| !signers.contains(signer)).map(|signer| signers.push(signer)).is_some()
+        });
+        metadata.metadata[0] = signatures_slot(value, signatures);
+    }
 }
 
-/// What the signatures of a block may take, with those that count for nothing: whoever gives a block can add such, until the ledger has no room for
+/// What the signatures of a block may take, with all else in its metadata: whoever gives a block can add to that, until the ledger has no room for
 /// its certificate. Those of a hundred consenters with their identities take a fifth of it.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
@@ -164,8 +181,6 @@ fn check_first(block: &Block) -> Result<[u8; 32], String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
-
     use super::*;
     use crate::block_catch_up::tests::world::{World, channel};
 
@@ -184,5 +199,20 @@ mod tests {
         slot0.signatures.push(more);
         block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(slot0.value, slot0.signatures);
         assert!(chain.verify(&channel(), &block).unwrap_err().contains("its signatures take"));
+    }
+
+    #[test]
+    fn signatures_that_count_for_nothing_are_not_stored() {
+        let world = World::new();
+        let (truth, ledger) = (world.ledger(), world.ledger());
+        world.grow(&truth, 3, 3);
+        let right = Block::decode(truth.read(1).unwrap().unwrap().encoded()).unwrap();
+        let (mut block, chain) = (right.clone(), VerifiedChain::below(&ledger, 1).unwrap());
+        let Metadata { value, mut signatures } = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
+        signatures.extend_from_within(..2);
+        signatures.last_mut().unwrap().signature = vec![7; 70].into();
+        block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(value, signatures);
+        chain.verify(&channel(), &block).unwrap().store(&ledger).unwrap();
+        assert_eq!(Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap(), right);
     }
 }

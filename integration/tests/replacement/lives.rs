@@ -215,8 +215,8 @@ impl Drop for Life {
     }
 }
 
-/// Together they follow every procedure of the manual.
-const IN_EVERY_RUN: [u64; 2] = [13, 23];
+/// Together they follow every procedure of the manual. In the second a node gets clients when its first group is deleted.
+const IN_EVERY_RUN: [u64; 2] = [23, 34];
 
 const BYSTANDER: &str = "bystander";
 

@@ -4,6 +4,7 @@
 //! order other blocks in the place of those that exist. What follows its stretch of the chain is fetched instead.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -13,13 +14,15 @@ use frontend_shim::group_settings::GroupSettings;
 use frontend_shim::ledger::Ledger;
 use mod_smart::GroupId;
 
-use super::Inner;
+use super::{Inner, kept_settings};
 
 /// What a channel has left. Another channel of the same name has another first block.
 #[derive(Debug)]
 pub(super) struct FormerGroups {
     noted: BTreeSet<String>,
     settings: GroupSettings,
+    /// Where the folders of groups are.
+    groups: PathBuf,
     /// The sequence of the configuration that was looked at last, and whether its group was one of these.
     judged: Mutex<Option<(u64, bool)>>,
 }
@@ -43,7 +46,7 @@ impl Inner {
             ledger.sync()?;
             self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
         }
-        Ok(FormerGroups { noted, settings, judged: Mutex::default() })
+        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), judged: Mutex::default() })
     }
 
     /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes files.
@@ -58,12 +61,13 @@ impl Inner {
 
 impl FormerGroups {
     /// Is there no way back into this one? One that still has certificates of later blocks to give, because these are here, takes its members
-    /// back if it has not ended. Reads files.
+    /// back if it has not ended and its folder is there. Reads files.
     pub(super) fn is_closed(&self, ledger: &Ledger, group: GroupId, has_later: bool) -> anyhow::Result<bool> {
         if self.noted.is_empty() {
             return Ok(false);
         }
         let note = note(ledger, group)?;
+        let has_later = has_later && kept_settings::is_known(&self.groups, group);
         Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
     }
 

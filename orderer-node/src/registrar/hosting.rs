@@ -2,7 +2,7 @@
 //! the same consenters.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
@@ -197,6 +197,11 @@ impl Hosting {
     /// The group, if it is at work.
     pub(super) fn find(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
         self.groups().get(&group).cloned()
+    }
+
+    /// Where the folders of groups are.
+    pub(super) fn dir(&self) -> &Path {
+        &self.setup.dir
     }
 
     /// Has this group ever worked here?

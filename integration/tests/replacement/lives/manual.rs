@@ -51,6 +51,8 @@ impl Life {
                 ["osnadmin", "channel", "remove", "-c", CHANNEL, ADMIN] => {
                     assert_eq!(delete(self.orderers.admin(id), CHANNEL).await.status, 204);
                 }
+                // The manual leaves this out for a node that is down.
+                ["osnadmin", "channel", "list", ..] if self.late == Some(id) => {}
                 ["osnadmin", "channel", "list", "-c", CHANNEL, ADMIN] => {
                     until(self.orderers.admin(id), &format!("/participation/v1/channels/{CHANNEL}"), remark).await;
                 }
