@@ -229,6 +229,12 @@ impl SessionHost {
         reason
     }
 
+    /// Has the group had channels, and have all of them moved to other consenters?
+    fn is_deserted(&self) -> bool {
+        let channels = self.channels.list();
+        !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
+    }
+
     /// The open channels that the caller may have something of.
     fn opened(&self, caller: &Reader) -> Vec<Opened> {
         let channels = self.channels.list();
@@ -265,12 +271,15 @@ struct Session {
 impl Session {
     async fn read<R: AsyncRead + Unpin>(mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
         self.announce_openings();
+        let is_late = self.host.is_deserted();
         loop {
             // Its turn to have a large one lasts until there is room for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
             match decode(frame)? {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
+                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the move yet.
+                ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
                 ToNode::Submit(request) => self.submit(request).await,
                 ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
                 // The pusher ends when nobody extends its credit any more.

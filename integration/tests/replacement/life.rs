@@ -3,8 +3,9 @@
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use integration::client::broadcast;
 use integration::site::PATIENCE;
 
 use crate::admin::{delete, join};
@@ -39,7 +40,7 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
         let since = Instant::now();
         while orderers.blocks(id).await.is_none_or(|blocks| blocks.len() < height) {
             assert!(since.elapsed() < PATIENCE, "orderer {id}: {}", orderers.info(id).await);
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
     sent.extend(orderers.order(1, 5).await);
@@ -91,6 +92,35 @@ async fn a_node_that_is_given_a_wrong_first_block_begins_again_with_another_sour
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
     assert!(orderers.lies(1) > 0);
+}
+
+/// Of the old group one member is gone and one has lost its disk: the other two can hold a request, and never order it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_restored_from_before_a_move_acknowledges_nothing_in_a_group_without_a_quorum() {
+    let mut orderers = Orderers::start(false).await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.back_up(1).await;
+    let mut sent = orderers.order(2, 500).await;
+    orderers.change(2, &["consenter", "remove", "--id", "4"]).await;
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    orderers.kill(4);
+    let send = |turn: u32| {
+        let (endpoint, envelope) = (orderers.endpoint(1), orderers.user.transaction_of_size(10));
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_millis(10) * (turn + 5)).await;
+            let answer = tokio::time::timeout(Duration::from_secs(1), broadcast(&endpoint, [envelope.clone()])).await;
+            matches!(answer, Ok(Ok(()))).then_some(envelope)
+        })
+    };
+    let clients: Vec<_> = (0..100).map(send).collect();
+    orderers.restore(1).await;
+    for client in clients {
+        sent.extend(client.await.unwrap());
+    }
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
 }
 
 /// The proofs in all journals hold votes of the node that is gone, and only it had ever told its vote key.

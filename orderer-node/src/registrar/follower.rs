@@ -98,6 +98,8 @@ impl Follower {
                 contradicting.clear();
                 newest_from = Some(endpoint.name().to_owned());
             }
+            // Whoever has waited for a silent source has had its pause.
+            let is_prompt = position.next() > before || matches!(pulled, Err(PullEnd::Silent(_)));
             match pulled {
                 Ok(()) => continue,
                 Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
@@ -124,7 +126,7 @@ impl Follower {
                     }
                 }
             }
-            pause = if position.next() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            pause = if is_prompt { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
         unreachable!("turns do not end")
@@ -186,7 +188,7 @@ impl Follower {
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
-const QUIET_MAX: Duration = Duration::from_secs(60);
+const QUIET_MAX: Duration = Duration::from_secs(15);
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
