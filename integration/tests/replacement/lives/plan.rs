@@ -94,7 +94,7 @@ impl Plan {
         };
         let beginning = match number % 16 {
             4 | 9 | 12 => Beginning::TakenOver {
-                percent: order.map(|_| random.usize(50..=100)),
+                percent: shared_by_a_correct_node(order.map(|_| random.usize(50..=100)), oddity),
                 last_comes_before: (number % 32 == 12).then(|| random.usize(1..STEPS_TAKEN)),
             },
             8 | 10 => Beginning::WronglyJoined,
@@ -124,6 +124,15 @@ impl Plan {
     pub fn has_own_keys(&self) -> bool {
         !self.is_taken_over() && self.oddity != Oddity::BehindFrontend
     }
+}
+
+/// A node that keeps its newest blocks from the others ends with another chain than theirs, and nobody owes it service.
+fn shared_by_a_correct_node(mut percent: [usize; 4], oddity: Oddity) -> [usize; 4] {
+    if let Oddity::Misleads(id) = oddity {
+        let own = std::mem::take(&mut percent[usize::from(id) - 1]);
+        percent[usize::from(id) - 1] = own.min(percent.into_iter().max().unwrap());
+    }
+    percent
 }
 
 /// Steps at one node that chance seldom puts in a row. Their number is prime, so each meets every kind of life.
