@@ -25,7 +25,7 @@ pub const TABLE: [Row; 9] = [
     row("bundled", 8, 131630),
     row("sealed", 5, 123390),
     row("judged, frontends trusted", 215, 102856),
-    row("judged in full", 733, 732372),
+    row("judged in full", 1237, 835740),
     row("agreed on by four", 268, 60490),
     row("ordered into a block", 325, 164407),
     row("body of a block read", 8, 130988),
