@@ -33,7 +33,8 @@ async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor
     let door = NodeDoor::of(&network);
     assert_eq!(door.ask_as_newcomer(SessionId(u64::MAX)).await.unwrap(), Answer::Stale);
     let names = stream::iter(0..=CLIENTS_MAX).map(|_| door.ask_as_newcomer(HIGHEST_ADMITTED));
-    let answers: Vec<Answer> = names.buffer_unordered(8).try_collect().await.unwrap();
+    // A node welcomes new names about once a second, all that have come together.
+    let answers: Vec<Answer> = names.buffer_unordered(24).try_collect().await.unwrap();
     assert!(answers.iter().all(|answer| *answer == Answer::Held), "{answers:?}");
     wait_until("all of that is ordered", async || Ok(network.pending(&network.ids()).await == 0)).await.unwrap();
 
