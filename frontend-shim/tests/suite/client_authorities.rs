@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fabric_channel::{ApplicationOrganizationProfile, Bundle, ChannelConfig, MspMaterial};
@@ -17,7 +16,7 @@ use frontend_shim::tls_identity::{TlsIdentity, parse_certificates};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use rcgen::KeyPair;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 
@@ -131,22 +130,4 @@ async fn an_organization_is_let_in_when_it_is_added_and_refused_when_it_is_remov
     assert_eq!(served().await, [false, false, true, false]);
     local.channels.add(ChannelConfig::clone(&last), ledger).unwrap();
     assert_eq!(served().await, [false, true, true, true]);
-}
-
-#[tokio::test]
-async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out() {
-    frontend_shim::descriptors::raise_limit();
-    let operators = Organization::new("Operators");
-    let network = Network::with_organizations(&[7050, 7051, 7052, 7053], vec![]);
-    let listener =
-        Listener::start(&network, &network.channel().channels, std::slice::from_ref(&operators.authority)).await;
-    let mut silent = Vec::new();
-    for _ in 0..1_100 {
-        silent.push(TcpStream::connect(listener.address).await.unwrap());
-    }
-    let since = Instant::now();
-    while !listener.serves(Some(&operators.client)).await {
-        assert!(since.elapsed() < Duration::from_secs(3), "nobody is let in");
-    }
-    drop(silent);
 }

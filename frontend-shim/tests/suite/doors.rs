@@ -4,12 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fabric_proto::block::data_hash;
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::orderer::BatchSize;
 use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::deliver::ClientConnection;
-use frontend_shim::ledger::LedgerOptions;
 use frontend_shim::service::{BROADCAST_PATH, ServiceLimits};
 use futures::StreamExt;
 use futures::future::join_all;
@@ -20,9 +18,8 @@ use tokio::net::TcpStream;
 use tonic::Streaming;
 
 use crate::broadcast::change_orderer_value;
-use crate::chain::{CHANNEL, envelope, grow, made_slot0, make};
-use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, request, seek};
-use crate::transport::until;
+use crate::chain::{CHANNEL, envelope, grow};
+use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
 
 const MIB: usize = 1024 * 1024;
 
@@ -191,54 +188,6 @@ async fn unfinished_messages() {
     let client = client_at(&server, "10.0.0.2:1");
     for bytes in [100, 5 * MIB] {
         assert_eq!(answer(&mut open(&client, vec![normal(bytes)]).await).await, Status::Success, "{bytes}");
-    }
-}
-
-#[test]
-fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block() {
-    run_alone("doors::readers_that_stop");
-}
-
-/// Every one is at another block, so that sharing saves nothing, and all ask at once.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures the memory of its process, see `run_alone`"]
-async fn readers_that_stop() {
-    const READERS: u64 = 60;
-    const BLOCK_BYTES: usize = 10 * MIB;
-    let options = LedgerOptions { cache_bytes_max: 2 * BLOCK_BYTES, ..LedgerOptions::default() };
-    let server = Server::with_options(1, Arc::new(Accepting), options);
-    // No field begins with a 7: other bytes would be read as millions of them.
-    let (ledger, entry) = (server.ledger(), Bytes::from(vec![7; BLOCK_BYTES]));
-    for number in 1..=READERS {
-        ledger.append(number, make(number, &ledger.tip().unwrap().header_hash, vec![entry.clone()])).unwrap();
-        ledger.certify(number, made_slot0("signature")).unwrap();
-    }
-    let before = peak_bytes();
-    let mut readers = Vec::new();
-    for number in 1..=READERS {
-        let window = (1 << 31) - 1;
-        let endpoint = Server::memory_endpoint().initial_stream_window_size(window);
-        let endpoint = endpoint.initial_connection_window_size(window);
-        let (client, valve) = server.memory_client(ClientConnection::unbound("stuck"), endpoint);
-        let mut reader = Reader::seek(&client, &seek("0", "0")).await;
-        assert_eq!(reader.rest(PATIENCE).await, (vec![0], Said::Status(Status::Success)));
-        valve.shut();
-        readers.push((number, reader, valve));
-    }
-    for (number, reader, _) in &mut readers {
-        reader.send(request(&seek(&number.to_string(), &number.to_string())));
-    }
-    until("all blocks are on their way", || server.counters.report().blocks_sent == 2 * READERS).await;
-    let taken = peak_bytes().saturating_sub(before) / MIB;
-    println!("{READERS} readers that stopped in blocks of {BLOCK_BYTES} bytes: {taken} MiB more");
-    // The bound, the blocks that are being read, and what the allocator keeps of earlier ones.
-    assert!(taken < 580, "{taken} MiB");
-    for (number, reader, valve) in readers.iter_mut().rev() {
-        valve.open();
-        let block = reader.next_block().await;
-        assert_eq!(block.header.as_ref().unwrap().number, *number);
-        assert_eq!(data_hash(block.entries()), block.header.as_ref().unwrap().data_hash[..]);
-        assert_eq!(reader.next(PATIENCE).await, Said::Status(Status::Success));
     }
 }
 

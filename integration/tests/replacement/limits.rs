@@ -3,38 +3,41 @@
 //! Everybody comes from one address, as behind a proxy.
 
 mod bare;
+mod frontends;
+mod readers;
 
 use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use fabric_proto::common::{Block, Status};
-use frontend_shim::block_reading::Told;
+use fabric_proto::common::Status;
 use frontend_shim::certainty::Certainty;
 use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::descriptors;
-use frontend_shim::frame::{Push, Read, ToFrontend, ToNode, VERSION, Welcome};
+use frontend_shim::frame::{Push, ToFrontend, ToNode, VERSION, Welcome};
 use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader};
-use frontend_shim::group::{OrderingGroup, ordering_group};
+use frontend_shim::group::OrderingGroup;
 use frontend_shim::service::{BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH};
 use frontend_shim::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust};
 use frontend_shim::tls_identity::TlsIdentity;
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use integration::binary;
+use integration::crypto_folder::CryptoFolder;
 use integration::material::{self, Cutting};
 use integration::ports::free_ports;
+use integration::process::tail;
 use integration::site::{PATIENCE, wait_until};
-use prost::Message as _;
+use integration::standalone::StandaloneFrontend;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tonic::{Code, Streaming};
 
 use self::bare::{Bare, Io};
 use crate::admin::join;
+use crate::caller::{Caller, first_group, tls_identity};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,10 +131,25 @@ async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of
         TlsIdentity::from_pem(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).unwrap();
     let dialled = stream::iter(0..1_030).map(|_| node.dial(Some(&nobody), ALPN_FRONTEND));
     let _held: Vec<_> = dialled.buffer_unordered(16).collect().await;
-    let mut consenter = node.dial(Some(&identity_of(2)), ALPN_FRONTEND).await.unwrap();
-    say(&mut consenter, ToNode::Read(Read { version: VERSION, group: node.group().id() }).encode()).await;
-    let told = FrameReader::new(consenter, FRAME_BYTES_MAX).read_frame().await.unwrap().expect("an answer");
-    assert_eq!(Told::decode(told).unwrap(), Told::Welcome);
+    node.caller().reading().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out_of_a_standalone_frontend() {
+    descriptors::raise_limit();
+    let genesis = material::genesis_of(CHANNEL, free_ports(1).unwrap(), &Cutting::default(), &[1]).unwrap();
+    let frontend = StandaloneFrontend::for_channel(&genesis).unwrap();
+    let [_, with_tls, _] = frontend.endpoints().unwrap();
+    wait_until("the frontend listens", async || Ok(with_tls.connect().await.is_ok())).await.unwrap();
+    let mut silent = Vec::new();
+    for _ in 0..11 {
+        for _ in 0..100 {
+            silent.push(TcpStream::connect(frontend.tls_address()).await.unwrap());
+        }
+        // Sooner than the silent ones are closed for being late.
+        let newcomer = timeout(Duration::from_secs(3), with_tls.connect()).await.map(|connected| connected.map(drop));
+        assert!(matches!(newcomer, Ok(Ok(()))), "behind {} silent ones: {newcomer:?}", silent.len());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,13 +228,7 @@ impl Node {
         let (port, cutting) = (free_ports(24).unwrap(), Cutting { message_count_max: 500, ..Cutting::default() });
         let genesis = material::genesis_of(CHANNEL, port, &cutting, consenters).unwrap();
         let mut orderers = Orderers::prepare(port, genesis).await;
-        // What is only reserved counts too: the stacks of threads, and what the allocator takes ahead, by default a GiB.
-        let limit_kib = (MEMORY_MIB + 16 * std::thread::available_parallelism().unwrap().get()) << 10;
-        let script =
-            format!("set -e; {before} ulimit -c 0; ulimit -d {limit_kib}; MIMALLOC_ARENA_RESERVE=64MiB exec \"$0\"");
-        let mut command = Command::new("/bin/sh");
-        command.args(["-c", &script]).arg(binary::orderer().unwrap());
-        orderers.start_by(1, command).await;
+        orderers.start_by(1, limited(before)).await;
         assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
         Self(orderers)
     }
@@ -237,7 +249,12 @@ impl Node {
     }
 
     fn group(&self) -> OrderingGroup {
-        ordering_group(&ChannelConfig::from_block(&Block::decode(self.0.genesis.clone()).unwrap()).unwrap()).unwrap()
+        first_group(&self.0)
+    }
+
+    /// With the TLS key of node 2.
+    fn caller(&self) -> Caller {
+        Caller::new(&self.0, &self.0.keys, 2)
     }
 
     async fn client(&self) -> AtomicBroadcastClient {
@@ -269,9 +286,28 @@ impl Node {
     }
 }
 
+/// A node that the limit has ended shows as a broken connection; its log says more.
+impl Drop for Node {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("{}", tail(&self.0.said(1), 5));
+        }
+    }
+}
+
+/// The program under its limit, with these commands of the shell before it.
+fn limited(before: &str) -> Command {
+    // What is only reserved counts too: the stacks of threads, and what the allocator takes ahead, by default a GiB.
+    let limit_kib = (MEMORY_MIB + 16 * std::thread::available_parallelism().unwrap().get()) << 10;
+    let script =
+        format!("set -e; {before} ulimit -c 0; ulimit -d {limit_kib}; MIMALLOC_ARENA_RESERVE=64MiB exec \"$0\"");
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", &script]).arg(binary::orderer().unwrap());
+    command
+}
+
 fn identity_of(id: u32) -> TlsIdentity {
-    let folder = material::orderer(id).join("tls");
-    TlsIdentity::load(&folder.join("server.crt"), &folder.join("server.key")).unwrap()
+    tls_identity(&CryptoFolder::at(&material::crypto()), id)
 }
 
 async fn say(connection: &mut (impl AsyncWrite + Unpin), frame: Bytes) {

@@ -5,6 +5,7 @@
 
 mod admin;
 mod block_validation;
+mod caller;
 mod clients;
 mod consenters;
 mod disks;
@@ -23,6 +24,7 @@ mod real_peer;
 mod real_succession;
 mod release;
 mod renewal;
+mod rights;
 mod settings;
 mod small_disk;
 mod stage;

@@ -1,0 +1,122 @@
+//! Somebody at the door of frontends of node 1, frame by frame: a frontend, or a node that fetches blocks.
+
+use bytes::Bytes;
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::Block;
+use frontend_shim::block_reading::Told;
+use frontend_shim::frame::{Bodies, Hello, Read, ToFrontend, ToNode, VERSION};
+use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameReader};
+use frontend_shim::group::{OrderingGroup, ordering_group};
+use frontend_shim::keys::{Credential, FrontendKey};
+use frontend_shim::tls::{self, ALPN_FRONTEND, ServerTrust};
+use frontend_shim::tls_identity::TlsIdentity;
+use integration::crypto_folder::CryptoFolder;
+use integration::site::PATIENCE;
+use prost::Message as _;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::orderers::Orderers;
+
+/// The holder of a TLS certificate. It names the group with which the channel began.
+pub struct Caller {
+    identity: TlsIdentity,
+    group: OrderingGroup,
+    address: String,
+    node: TlsIdentity,
+}
+
+/// One of its connections.
+pub struct Call {
+    reader: FrameReader<Box<dyn AsyncRead + Unpin>>,
+    writer: Box<dyn AsyncWrite + Unpin>,
+}
+
+impl Caller {
+    /// With the TLS key of an orderer in this folder.
+    pub fn new(orderers: &Orderers, keys: &CryptoFolder, id: u32) -> Self {
+        let (identity, node) = (tls_identity(keys, id), tls_identity(&orderers.keys, 1));
+        Self { identity, group: first_group(orderers), address: orderers.address(1), node }
+    }
+
+    /// It vouches for this frontend.
+    pub fn credential(&self, key: &FrontendKey) -> Credential {
+        Credential::issue(self.group.id(), key.id(), &self.identity).unwrap()
+    }
+
+    /// The session of a new frontend that is welcome.
+    pub async fn session(&self) -> Call {
+        self.session_of(self.credential(&new_name())).await
+    }
+
+    /// The same of this frontend.
+    pub async fn session_of(&self, credential: Credential) -> Call {
+        let mut session = self.greet(credential).await;
+        let first = session.hear().await;
+        assert!(matches!(first, Some(ToFrontend::Welcome(_))), "{first:?}");
+        session
+    }
+
+    /// A session as far as its hello.
+    pub async fn greet(&self, credential: Credential) -> Call {
+        let (group, terms) = (self.group.id(), Box::new(self.group.terms()));
+        self.dial(ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms })).await
+    }
+
+    /// A connection that is welcome to ask for blocks.
+    pub async fn reading(&self) -> Call {
+        let mut reading = self.dial(ToNode::Read(Read { version: VERSION, group: self.group.id() })).await;
+        assert_eq!(reading.told().await, Some(Told::Welcome));
+        reading
+    }
+
+    async fn dial(&self, first: ToNode) -> Call {
+        let trust = ServerTrust::Pinned(self.node.spki().unwrap());
+        let config = tls::client_config(Some(&self.identity), ALPN_FRONTEND, trust).unwrap();
+        let (reader, writer) = tokio::io::split(tls::dial(&self.address, config).await.unwrap());
+        let mut call = Call { reader: FrameReader::new(Box::new(reader), FRAME_BYTES_MAX), writer: Box::new(writer) };
+        call.say(first.encode()).await;
+        call
+    }
+}
+
+impl Call {
+    /// If the node has closed the connection, that shows in what is heard.
+    pub async fn say(&mut self, frame: Bytes) {
+        let saying = async { self.writer.write_all(&frame).await.and(self.writer.flush().await) };
+        drop(timeout(PATIENCE, saying).await.expect("the node reads"));
+    }
+
+    /// What a frontend hears next, other than that a channel is open. `None` here and below: the connection has ended.
+    pub async fn hear(&mut self) -> Option<ToFrontend> {
+        loop {
+            match ToFrontend::decode(self.frame().await?).unwrap() {
+                ToFrontend::Opened(_) => {}
+                heard => return Some(heard),
+            }
+        }
+    }
+
+    /// What a node that fetches blocks hears next.
+    pub async fn told(&mut self) -> Option<Told> {
+        Some(Told::decode(self.frame().await?).unwrap())
+    }
+
+    async fn frame(&mut self) -> Option<Frame> {
+        timeout(PATIENCE, self.reader.read_frame()).await.expect("the node answers or closes").ok()?
+    }
+}
+
+/// What a frontend makes at each start.
+pub fn new_name() -> FrontendKey {
+    FrontendKey::generate().unwrap()
+}
+
+pub fn first_group(orderers: &Orderers) -> OrderingGroup {
+    ordering_group(&ChannelConfig::from_block(&Block::decode(orderers.genesis.clone()).unwrap()).unwrap()).unwrap()
+}
+
+pub fn tls_identity(keys: &CryptoFolder, id: u32) -> TlsIdentity {
+    let folder = keys.orderer(id).join("tls");
+    TlsIdentity::load(&folder.join("server.crt"), &folder.join("server.key")).unwrap()
+}

@@ -1,0 +1,80 @@
+//! What the holder of a frontend's certificate can take of a node's memory and disk.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use blockcutter::{Command, command};
+use frontend_shim::frame::ToNode;
+use futures::future::join_all;
+use integration::site::wait_until;
+use mod_smart::{Client, Request, RequestId, Sequence, SessionId};
+use tokio::time::{sleep, timeout};
+
+use super::{MIB, Node};
+use crate::caller::new_name;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_come_faster_than_they_are_verified_wait_at_their_frontend() {
+    const VALID: usize = 4_000;
+    let (node, key) = (Node::alone().await, new_name());
+    // About 4 MiB. The last signature is wrong, so that all are verified and nothing is ordered.
+    let mut envelopes = vec![node.0.user.transaction_of_size(10); VALID];
+    let mut forged = envelopes[0].to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    envelopes.push(forged.into());
+    let body =
+        command::encode(&[Command::Envelopes { channel: node.0.user.channel().clone(), sequence: 0, envelopes }]);
+    let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(1), sequence: Sequence(1) };
+    let frame = ToNode::Submit(Request { id, body }.seal(node.group().id(), &key).bytes().clone()).encode();
+
+    let caller = node.caller();
+    let mut session = caller.session_of(caller.credential(&key)).await;
+    let since = Instant::now();
+    for _ in (0..120).take_while(|_| since.elapsed() < Duration::from_secs(2)) {
+        session.say(frame.clone()).await;
+    }
+    node.has_never_had(250);
+    node.serves().await;
+    let last = format!("envelope {VALID} for channel");
+    wait_until("a request is verified to its end", async || Ok(node.0.said(1).contains(&last))).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_session_of_a_frontend_ends_the_one_before_and_frees_what_that_held() {
+    let node = Node::alone().await;
+    let caller = node.caller();
+    let credential = caller.credential(&new_name());
+    let frame = ToNode::Submit(vec![7; 8 * MIB].into()).encode();
+    let mut earlier = Vec::new();
+    for _ in 0..40 {
+        let mut session = caller.session_of(credential.clone()).await;
+        session.say(frame.slice(..frame.len() - 1)).await;
+        earlier.push(session);
+        node.has_never_had(200);
+    }
+    let _newest = caller.session_of(credential).await;
+    for session in &mut earlier {
+        // Long before a frame that stands still ends its session.
+        assert_eq!(timeout(Duration::from_secs(5), session.hear()).await, Ok(None));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frontends_that_keep_coming_under_new_names_are_written_to_the_disk_many_at_a_time() {
+    let node = Node::alone().await;
+    let group = std::fs::read_dir(node.0.data(1).join("groups")).unwrap().next().unwrap().unwrap();
+    let (caller, file) = (node.caller(), group.path().join("frontends/credentials"));
+    let file_at_welcome = async |turn: u32| {
+        sleep(turn * Duration::from_millis(15)).await;
+        let key = new_name();
+        caller.session_of(caller.credential(&key)).await;
+        let written = std::fs::read(&file).unwrap();
+        assert!(written.windows(32).any(|name| name == key.id().0), "it is welcome before it is written");
+        written
+    };
+    let since = Instant::now();
+    let versions = BTreeSet::from_iter(join_all((0..40).map(file_at_welcome)).await).len() as u64;
+    println!("{versions} versions of the file in {:?}", since.elapsed());
+    // The pauses double, from 50 ms to a second.
+    assert!(versions <= 6 + since.elapsed().as_secs(), "{versions} versions of the file");
+}

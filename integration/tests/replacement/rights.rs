@@ -1,0 +1,180 @@
+//! Rights end when the configuration says so: for frontends and for nodes that fetch blocks, over old connections and new ones.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_shim::block_reading::{Ask, Told};
+use frontend_shim::frame::{ToFrontend, ToNode};
+use integration::administration;
+use integration::client::{blocks, broadcast};
+use integration::crypto_folder::CryptoFolder;
+use integration::material::{self, Cutting};
+use integration::network::temporary_folder;
+use integration::ports::free_ports;
+use integration::site::wait_until;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use crate::admin::join;
+use crate::caller::{Call, Caller, new_name};
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_organisation_reads_no_more_over_a_session_that_stood_before() {
+    let network = Network::start(&[1]).await;
+    let mut leaves = network.guest().session().await;
+    let mut stays = network.host().session().await;
+    for session in [&mut leaves, &mut stays] {
+        session.say(subscribe(CHANNEL)).await;
+        assert_eq!(next_block(session).await, Some(1));
+    }
+    let removal = network.remove_guests().await;
+    assert_eq!(next_block(&mut leaves).await, None);
+    assert_eq!(next_block(&mut stays).await, Some(removal));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_organisation_reads_nothing_through_a_group_that_the_channel_has_left() {
+    let network = Network::start(&[1, 2, 3]).await;
+    let guest = network.guest();
+    let fetched = async |number| {
+        let mut session = guest.greet(guest.credential(&new_name())).await;
+        session.say(fetch(CHANNEL, number)).await;
+        next_block(&mut session).await
+    };
+    assert_eq!(fetched(1).await, Some(1));
+    network.remove_consenter_2().await;
+    let removal = network.remove_guests().await;
+    assert_eq!([fetched(1).await, fetched(removal).await], [None, None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_consenter_fetches_no_more_over_a_connection_that_stood_before() {
+    let network = Network::start(&[1, 2, 3]).await;
+    let mut reading = network.host().reading().await;
+    let mut fetched = async |from| {
+        reading.say(Ask::Blocks { channel: ChannelId::new(CHANNEL).unwrap(), from, count: 1 }.encode()).await;
+        let Told::Block(block) = reading.told().await? else { return None };
+        assert_eq!(reading.told().await, Some(Told::End(from + 1)));
+        Some(block.number)
+    };
+    assert_eq!(fetched(1).await, Some(1));
+    network.remove_consenter_2().await;
+    assert_eq!(fetched(3).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_organisation_reads_only_those_channels_of_a_group_that_name_it() {
+    const OTHER: &str = "without-guests";
+    let network = Network::start(&[1]).await;
+    let genesis = material::genesis_of(OTHER, network.port, &cutting(), &[1]).unwrap();
+    assert_eq!(join(network.orderers.admin(1), &genesis).await.status, 201);
+    network.order_block(OTHER, 1).await;
+    let (mut guest, mut host) = (network.guest().session().await, network.host().session().await);
+    let mut given = Vec::new();
+    for ask in [subscribe(OTHER), fetch(OTHER, 1)] {
+        guest.say(ask.clone()).await;
+        host.say(ask).await;
+        assert_eq!(next_block(&mut host).await, Some(1));
+        given.push(timeout(QUIET, next_block(&mut guest)).await.ok().flatten());
+    }
+    assert_eq!(given, [None, None]);
+    guest.say(subscribe(CHANNEL)).await;
+    assert_eq!(next_block(&mut guest).await, Some(1));
+}
+
+/// A channel of two orderer organisations: the hosts, whose nodes order it, and the guests, who have frontends only.
+struct Network {
+    orderers: Orderers,
+    port: u16,
+    guests: CryptoFolder,
+    _folder: TempDir,
+}
+
+impl Network {
+    /// These consenters run, and have ordered block 1.
+    async fn start(consenters: &[u16]) -> Self {
+        let (port, folder) = (free_ports(24).unwrap(), temporary_folder().unwrap());
+        let guests = CryptoFolder::at(&folder.path().join("crypto"));
+        orderer_node::dev::make_keys(guests.path(), 1).unwrap();
+        let mut theirs = material::profile_with(guests.path(), CHANNEL, port, &cutting(), &[1]).unwrap();
+        let mut organisation = theirs.orderer_organizations.remove(0);
+        (organisation.name, organisation.msp.msp_id) = (GUESTS.to_owned(), GUESTS.to_owned());
+        let mut profile = material::profile_of(CHANNEL, port, &cutting(), consenters).unwrap();
+        profile.orderer_organizations.push(organisation);
+        let mut orderers = Orderers::prepare(port, material::genesis_block(&profile).unwrap()).await;
+        for &id in consenters {
+            orderers.start_again(id).await;
+            assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+        }
+        let network = Self { orderers, port, guests, _folder: folder };
+        network.order_block(CHANNEL, 1).await;
+        network
+    }
+
+    fn guest(&self) -> Caller {
+        Caller::new(&self.orderers, &self.guests, 1)
+    }
+
+    /// With the key of node 2, whether that is a consenter or not.
+    fn host(&self) -> Caller {
+        Caller::new(&self.orderers, &self.orderers.keys, 2)
+    }
+
+    async fn remove_guests(&self) -> u64 {
+        self.change(&["org", "remove", "--orderer", GUESTS]).await
+    }
+
+    /// The channel moves to another group, which orders one block.
+    async fn remove_consenter_2(&self) {
+        let removal = self.change(&["consenter", "remove", "--id", "2"]).await;
+        self.order_block(CHANNEL, removal + 1).await;
+    }
+
+    /// Both organisations sign it. Gives the number of its block, once node 1 serves that.
+    async fn change(&self, wish: &[&str]) -> u64 {
+        let Self { orderers, guests, .. } = self;
+        let number = orderers.blocks(1).await.unwrap().len() as u64;
+        let signers = [orderers.keys.orderer_administrator(), (guests.orderer_administrator().0, GUESTS)];
+        let (config, (user, msp_id)) = (orderers.config_block(1).await.unwrap(), orderers.keys.user());
+        let update = administration::ready(&config, wish, &signers, (&user, msp_id)).unwrap();
+        broadcast(&orderers.endpoint(1), [update]).await.unwrap();
+        // Streams of Deliver may end when the channel moves.
+        let is_served = async || Ok(orderers.config_block(1).await.is_some_and(|newest| newest != config));
+        wait_until("the change is in force", is_served).await.unwrap();
+        number
+    }
+
+    async fn order_block(&self, channel: &str, number: u64) {
+        let user = material::user(channel).unwrap();
+        self.orderers.order_from(&user, 1, (1, 10)).await;
+        blocks(&self.orderers.endpoint(1), &user, number + 1).await.unwrap();
+    }
+}
+
+/// The number of the next block that is pushed; `None` if the session ends before.
+async fn next_block(session: &mut Call) -> Option<u64> {
+    loop {
+        if let ToFrontend::Push(push) = session.hear().await? {
+            return Some(push.number);
+        }
+    }
+}
+
+fn subscribe(channel: &str) -> Bytes {
+    ToNode::Subscribe { channel: ChannelId::new(channel).unwrap(), from: 1, until: 100 }.encode()
+}
+
+fn fetch(channel: &str, number: u64) -> Bytes {
+    ToNode::FetchBlock { channel: ChannelId::new(channel).unwrap(), number }.encode()
+}
+
+fn cutting() -> Cutting {
+    Cutting { message_count_max: 1, ..Cutting::default() }
+}
+
+const GUESTS: &str = "Guests";
+
+/// So long nothing comes where nothing should, after another who asked later was served.
+const QUIET: Duration = Duration::from_millis(150);
