@@ -104,7 +104,8 @@ pub fn run(tree: &Tree, mutant: &Mutant, budget: Budget) -> anyhow::Result<Verdi
     }
     let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let failed = text.lines().find_map(failed_seed);
-    let (seed, why) = failed.unwrap_or((0, "the simulator itself stopped"));
+    let (seed, why) =
+        failed.with_context(|| format!("the simulator ended without a failed seed: {}", output.status))?;
     Ok(Verdict::Killed { seeds: seed + 1, why: why.trim().to_owned(), took })
 }
 

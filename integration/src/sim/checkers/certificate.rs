@@ -1,11 +1,11 @@
 //! Every decision has a proof that verifies, and of which every vote that is not a liar's was really cast; every certified
 //! block has a quorum of signers, one of them correct at least. Where replicas only crash nobody sends a WRITE, and one signer
-//! of a block is enough.
+//! of a block is enough. No checkpoint passes as stable that only liars have voted for.
 
 use std::collections::BTreeSet;
 
 use mod_smart::certificate::{Vote, VoteKind};
-use mod_smart::{FaultModel, Message, Record, ReplicaId};
+use mod_smart::{Digest, FaultModel, InstanceId, Message, Record, ReplicaId};
 
 use super::{Checker, Observation, Scene, Standing, signers};
 use crate::sim::keys::Keys;
@@ -15,6 +15,8 @@ pub(super) struct Certificate {
     /// What replicas that are no liars have voted. A proof that says more is made of something else, however good its
     /// signatures look to whoever verifies them.
     cast: BTreeSet<(ReplicaId, Vote)>,
+    /// The states that they have voted for.
+    states: BTreeSet<(InstanceId, Digest)>,
 }
 
 impl Checker for Certificate {
@@ -60,6 +62,16 @@ impl Checker for Certificate {
             {
                 Err(format!("replica {replica} sends a WRITE, though nobody needs one"))
             }
+            Observation::Sent(_, Message::Checkpoint(signed)) => {
+                self.states.insert((signed.vote.instance, signed.vote.digest));
+                Ok(())
+            }
+            Observation::Heard(replica, message) => match message.value() {
+                Message::Stable(stable, _) if !self.states.contains(&(stable.instance(), stable.digest())) => {
+                    Err(format!("replica {replica} takes a checkpoint for stable that only liars have voted for"))
+                }
+                _ => Ok(()),
+            },
             _ => Ok(()),
         }
     }
