@@ -86,6 +86,28 @@ async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it() {
+    let node = Node::alone().await;
+    let (client, mut waits) = (node.client().await, Vec::new());
+    // A busy machine may spoil one round; the garbage would spoil all.
+    while waits.last().is_none_or(|wait| *wait > Duration::from_millis(250)) {
+        assert!(waits.len() < 3, "{waits:?}");
+        let mut bare = node.bare().await.unwrap();
+        let stream = bare.open(BROADCAST_PATH, 1).await.unwrap();
+        bare.send(stream, 100 * MIB, 100 * MIB).await.unwrap();
+        // The end of the garbage is still on its way.
+        let (sent, mut longest) = (std::time::Instant::now(), Duration::ZERO);
+        while sent.elapsed() < Duration::from_millis(500) {
+            let asked = std::time::Instant::now();
+            assert_eq!(ask(&client, node.0.user.transaction_of_size(10)).await, Ok(Status::Success));
+            longest = longest.max(asked.elapsed());
+        }
+        waits.push(longest);
+    }
+    println!("{waits:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn silent_streams_give_way_to_a_client_of_the_same_address() {
     let node = Node::alone().await;
     let mut held = Vec::new();
