@@ -167,6 +167,10 @@ BFT:
     CheckpointInterval: 150
     # Most requests (bundles of envelopes) that a leader puts in one decision.
     BatchRequestsMax: 400
+    # The level that this node consents to. A group rises to it once all its members do, and there is no way back (docs/levels.md).
+    Level: 1
+    # How long a group without channels must be quiet before it ends. Keep it the same on all nodes, or they keep waking each other.
+    RestTime: 5m
 
     # What the members of a group share. It is part of the group's name, so it must be the same on all nodes (and frontends of
     # their own), and stays as it was when the first channel of the group was joined (OPERATIONS.md, Settings that nodes share).

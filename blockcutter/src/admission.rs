@@ -25,6 +25,7 @@ use mod_smart::Client;
 
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
+use crate::level::{Level, Members};
 use crate::opening::Opening;
 
 /// The configurations in force, by channel.
@@ -40,15 +41,68 @@ pub enum Verification {
     Frontends,
 }
 
-/// Checks the form of the body of a request of `origin`.
+/// Checks the form of the body of a request of `origin` in a group that stays at level 1.
 ///
 /// # Errors
 /// The first thing that is wrong with it.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(body, origin).map(|_| ())
+    read(body, origin, None).map(|_| ())
 }
 
-/// Checks the body of a request of `origin`, and whether these configurations permit what it holds.
+/// What bodies are judged by in one state of a group: see [`crate::Ordering::rules`].
+#[derive(Clone, Debug, Default)]
+pub struct Rules {
+    pub(crate) configurations: Arc<Configurations>,
+    /// The last config sequence of each channel that has moved and is forgotten.
+    pub(crate) moved: BTreeMap<ChannelId, u64>,
+    pub(crate) level: Level,
+}
+
+impl Rules {
+    /// The configurations in force.
+    #[must_use]
+    pub const fn configurations(&self) -> &Arc<Configurations> {
+        &self.configurations
+    }
+
+    /// The level in force.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Is this configuration in force, or was it?
+    #[must_use]
+    pub fn has_reached(&self, channel: &ChannelId, sequence: u64) -> bool {
+        let in_force = self.configurations.get(channel).map(|config| config.sequence());
+        in_force.or_else(|| self.moved.get(channel).copied()) >= Some(sequence)
+    }
+
+    /// As [`judge`], at any level. Who does not know the members takes no command that raises it.
+    ///
+    /// # Errors
+    /// The first thing that is wrong with the body, or that it cannot be judged here yet.
+    pub fn judge(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        members: Option<&Members>,
+        verification: Verification,
+    ) -> Result<(), Objection> {
+        let mut parts = read(body, origin, members)?;
+        // The group that orders the channel now judges what is left over.
+        parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
+        judge_parts(parts, &self.configurations, verification)
+    }
+}
+
+impl From<Configurations> for Rules {
+    fn from(configurations: Configurations) -> Self {
+        Self { configurations: Arc::new(configurations), ..Self::default() }
+    }
+}
+
+/// Checks the body of a request of `origin` in a group that stays at level 1, and whether these configurations permit what it holds.
 ///
 /// # Errors
 /// The first thing that is wrong with it, or that it cannot be judged here yet.
@@ -58,7 +112,11 @@ pub fn judge(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    for (channel, sequence, what) in read(body, origin)? {
+    judge_parts(read(body, origin, None)?, configurations, verification)
+}
+
+fn judge_parts(parts: Vec<Part>, configurations: &Configurations, verification: Verification) -> Result<(), Objection> {
+    for (channel, sequence, what) in parts {
         let config = configurations.get(&channel).filter(|config| config.sequence() >= sequence);
         let Some(config) = config else { return Err(Objection::Ahead { channel, sequence }) };
         if config.sequence() > sequence {
@@ -128,6 +186,9 @@ pub enum CommandReject {
     /// A command that only replicas may send.
     #[error("a frontend may only have envelopes ordered")]
     NotAllowed,
+    /// A level is to be raised against the will of a member.
+    #[error("not all members have consented to the level")]
+    Consents,
     /// The block cannot open this channel.
     #[error("block to open channel {channel} with: {reject}")]
     Genesis {
@@ -230,12 +291,15 @@ enum Ordered {
     Config(Box<Envelope>),
 }
 
-fn read(body: &Bytes, origin: Client) -> Result<Vec<(ChannelId, u64, Ordered)>, CommandReject> {
+/// With its channel, and the config sequence that it names.
+type Part = (ChannelId, u64, Ordered);
+
+fn read(body: &Bytes, origin: Client, members: Option<&Members>) -> Result<Vec<Part>, CommandReject> {
     let commands = command::decode(body.clone())?;
-    commands.into_iter().filter_map(|command| read_command(command, origin).transpose()).collect()
+    commands.into_iter().filter_map(|command| read_command(command, origin, members).transpose()).collect()
 }
 
-fn read_command(command: Command, origin: Client) -> Result<Option<(ChannelId, u64, Ordered)>, CommandReject> {
+fn read_command(command: Command, origin: Client, members: Option<&Members>) -> Result<Option<Part>, CommandReject> {
     match (command, origin) {
         (Command::Envelopes { channel, sequence, envelopes }, _) => {
             let envelopes = read_envelopes(&channel, envelopes)?;
@@ -247,6 +311,10 @@ fn read_command(command: Command, origin: Client) -> Result<Option<(ChannelId, u
         },
         (_, Client::Frontend(_)) => Err(CommandReject::NotAllowed),
         (Command::CutAfterTimeout { .. } | Command::HandOver { .. }, Client::Replica(_)) => Ok(None),
+        (Command::RaiseLevel { level, consents }, Client::Replica(_)) => {
+            let is_agreed = members.is_some_and(|members| members.all_consent(level, &consents));
+            if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
+        }
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => ConfigBlock::genesis(&channel, genesis)
             .map(|_| None)
             .map_err(|reject| CommandReject::Genesis { channel, reject: Box::new(reject) }),

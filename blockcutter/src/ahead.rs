@@ -66,6 +66,7 @@ const fn has_to_wait(output: &Output) -> bool {
     match output {
         Output::Block(block) => block.is_config,
         Output::Opened { .. } | Output::TakenUp { .. } | Output::Configured { .. } | Output::Moved { .. } => true,
+        Output::LevelRaised(_) | Output::LevelUnknown(_) => true,
         Output::LeftOver { .. } | Output::CutOpened { .. } | Output::Skipped { .. } | Output::HandOver { .. } => false,
     }
 }

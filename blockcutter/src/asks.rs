@@ -62,6 +62,16 @@ impl OpeningAsks {
         self.channels.remove(channel);
     }
 
+    /// Forgets the asks of a replica that has as many as it may. It repeats those that its administrator has not withdrawn.
+    pub(crate) fn make_room(&mut self, replica: ReplicaId) {
+        if self.count_of(replica) >= ASKS_PER_REPLICA_MAX {
+            self.channels.retain(|_, asks| {
+                asks.remove(&replica);
+                !asks.is_empty()
+            });
+        }
+    }
+
     /// All asks, by channel and replica.
     pub fn iter(&self) -> impl Iterator<Item = OpeningAsk> {
         self.channels.iter().flat_map(|(channel, asks)| {

@@ -40,6 +40,8 @@ pub struct Chain {
     pub(crate) ordered: OrderedDigests,
     /// Did the last config block give the channel to other nodes? Nothing is ordered here any more then.
     pub(crate) is_moved: bool,
+    /// The instance that opened it or made its last block. No part of the state at level 1.
+    pub(crate) active_at: InstanceId,
 }
 
 /// The last block of a chain.
@@ -87,6 +89,7 @@ impl Chain {
             askers: Voters::NONE,
             ordered,
             is_moved: false,
+            active_at: InstanceId(0),
         }
     }
 
@@ -104,6 +107,7 @@ impl Chain {
             askers: Voters::NONE,
             ordered: OrderedDigests::default(),
             is_moved: self.is_moved,
+            active_at: InstanceId(0),
         }
     }
 
@@ -262,6 +266,7 @@ impl Chain {
         let data_hash = data_hash(&data);
         let header_hash = header_hash(number, &previous_hash, &data_hash);
         self.tip = Tip { number, header_hash };
+        self.active_at = at;
         self.askers = Voters::NONE;
         CutBlock {
             channel: self.channel.clone(),

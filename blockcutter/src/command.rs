@@ -7,9 +7,11 @@
 use bytes::Bytes;
 use fabric_proto::{ChannelId, ChannelIdError};
 use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::quorum::REPLICAS_MAX;
 use mod_smart::{Regency, ReplicaId};
 
 use crate::chain::Tip;
+use crate::level::Level;
 use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, CONFIG_BLOCK_BYTES_MAX, ENVELOPES_MAX, ORDERED_DIGESTS_MAX};
 use crate::ordered::EnvelopeDigest;
 
@@ -65,6 +67,13 @@ pub enum Command {
         regency: Regency,
         /// Who is to lead instead.
         to: ReplicaId,
+    },
+    /// All members consent to the rules of a later level. Replicas only.
+    RaiseLevel {
+        /// Which.
+        level: Level,
+        /// Their signatures, in the order of the view: see [`Level::consent`].
+        consents: Vec<Bytes>,
     },
 }
 
@@ -140,6 +149,12 @@ pub fn encode(commands: &[Command]) -> Bytes {
                 writer.u64(regency.0);
                 writer.u16(to.0);
             }
+            Command::RaiseLevel { level, consents } => {
+                writer.u8(RAISE_LEVEL);
+                writer.u16(level.0);
+                writer.count(consents.len());
+                consents.iter().for_each(|consent| writer.bytes(consent));
+            }
         }
     }
     writer.finish()
@@ -196,6 +211,10 @@ fn read_command(reader: &mut Reader, envelopes_left: &mut usize) -> Result<Comma
     if tag == HAND_OVER {
         return Ok(Command::HandOver { regency: Regency(reader.u64()?), to: ReplicaId(reader.u16()?) });
     }
+    if tag == RAISE_LEVEL {
+        let level = Level(reader.u16()?);
+        return Ok(Command::RaiseLevel { level, consents: reader.list(REPLICAS_MAX, LENGTH_BYTES, Reader::bytes)? });
+    }
     if !(ENVELOPES..=TAKE_UP_CHANNEL).contains(&tag) {
         return Err(CodecError::Tag(tag).into());
     }
@@ -248,6 +267,9 @@ fn encoded_bytes(command: &Command) -> usize {
             1 + LENGTH_BYTES + channel.as_str().len() + envelope_bytes(config_block) + TIP_BYTES + digests
         }
         Command::HandOver { .. } => 1 + 8 + 2,
+        Command::RaiseLevel { consents, .. } => {
+            1 + 2 + LENGTH_BYTES + consents.iter().map(envelope_bytes).sum::<usize>()
+        }
     }
 }
 
@@ -272,6 +294,7 @@ const OPEN_CHANNEL: u8 = 3;
 const CONFIG: u8 = 4;
 const TAKE_UP_CHANNEL: u8 = 5;
 const HAND_OVER: u8 = 6;
+const RAISE_LEVEL: u8 = 7;
 const DIGEST_BYTES: usize = 32;
 /// A number and a hash.
 const TIP_BYTES: usize = 8 + 32;
@@ -312,6 +335,8 @@ mod tests {
                 }),
             any::<(u64, u16)>()
                 .prop_map(|(regency, to)| Command::HandOver { regency: Regency(regency), to: ReplicaId(to) }),
+            (any::<u16>(), proptest::collection::vec(any::<Vec<u8>>().prop_map(Bytes::from), 0..4))
+                .prop_map(|(level, consents)| Command::RaiseLevel { level: Level(level), consents }),
         ]
     }
 

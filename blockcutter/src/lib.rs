@@ -5,7 +5,7 @@
 //! ordered command, and a body that makes no sense is skipped alike by everybody. Signing, storing and sending blocks is
 //! for others.
 //!
-//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`], [`snapshot`].
+//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`], [`snapshot`], [`level`].
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -16,6 +16,8 @@ pub mod chain;
 pub mod command;
 pub mod config_block;
 pub mod cutter;
+mod forgetting;
+pub mod level;
 pub mod limits;
 mod opening;
 pub mod ordered;
@@ -24,7 +26,7 @@ pub mod output;
 pub mod snapshot;
 pub mod timers;
 
-pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Verification, check, judge};
+pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, judge};
 pub use ahead::Ahead;
 pub use asks::{GenesisDigest, OpeningAsk};
 pub use bundle::BundleBuilder;
@@ -32,7 +34,8 @@ pub use chain::{Chain, OpenCut, Tip};
 pub use command::{Command, CommandError};
 pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
-pub use ordering::Ordering;
+pub use level::Level;
+pub use ordering::{Ordering, Stretch};
 pub use output::{CutBlock, Output, SkipReason};
 pub use snapshot::RestoreError;
 pub use timers::CutTimers;

@@ -14,10 +14,12 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
-use crate::admission::{Configurations, admit_config, admit_envelope};
+use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
 use crate::asks::{OpeningAsk, OpeningAsks};
 use crate::chain::{Chain, OpenCut, Tip};
 use crate::command::{self, Command};
+use crate::forgetting::Tombstone;
+use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
 use crate::opening::{Opening, Way};
 use crate::output::{Output, SkipReason};
@@ -28,13 +30,32 @@ pub struct Ordering {
     pub(crate) view: View,
     pub(crate) chains: BTreeMap<ChannelId, Chain>,
     pub(crate) asks: OpeningAsks,
+    pub(crate) level: Level,
+    pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
+}
+
+/// The part of a chain that one group has ordered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stretch {
+    /// The block after which it begins.
+    pub opened_at: Tip,
+    /// Its last block.
+    pub tip: Tip,
+    /// Did that give the channel to other nodes?
+    pub is_moved: bool,
 }
 
 impl Ordering {
     /// A group that has ordered nothing.
     #[must_use]
     pub fn new(view: View) -> Self {
-        Self { view, chains: BTreeMap::new(), asks: OpeningAsks::default() }
+        Self {
+            view,
+            chains: BTreeMap::new(),
+            asks: OpeningAsks::default(),
+            level: Level::FIRST,
+            tombstones: BTreeMap::new(),
+        }
     }
 
     /// Does what a request of `client` asks for that was ordered by instance `at`, and appends what came of it to `out`.
@@ -71,10 +92,32 @@ impl Ordering {
         self.chains.iter().map(|(channel, chain)| (channel.clone(), Arc::clone(&chain.config))).collect()
     }
 
-    /// The last block of an open channel.
+    /// By which rules it orders.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        self.level
+    }
+
+    /// What bodies are judged by in this state.
+    #[must_use]
+    pub fn rules(&self) -> Rules {
+        let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
+        Rules { configurations: Arc::new(self.configurations()), moved, level: self.level }
+    }
+
+    /// What it has ordered of a channel that is open or has moved.
+    #[must_use]
+    pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
+        if let Some(&Chain { opened_at, tip, is_moved, .. }) = self.chains.get(channel) {
+            return Some(Stretch { opened_at, tip, is_moved });
+        }
+        self.tombstones.get(channel).map(|&Tombstone { opened_at, tip, .. }| Stretch { opened_at, tip, is_moved: true })
+    }
+
+    /// The last block of a channel that is open or has moved.
     #[must_use]
     pub fn tip(&self, channel: &ChannelId) -> Option<Tip> {
-        Some(self.chain(channel)?.tip())
+        Some(self.stretch(channel)?.tip)
     }
 
     /// What is open in a channel, if anything is.
@@ -100,19 +143,22 @@ impl Ordering {
                 self.on_cut_ask(at, channel, (replica, number), out);
             }
             (Command::OpenChannel { channel, genesis }, Client::Replica(replica)) if self.view.has(replica) => {
-                self.on_opening_ask(channel, replica, Way::Genesis(genesis), out);
+                self.on_opening_ask(at, channel, replica, Way::Genesis(genesis), out);
             }
             (Command::TakeUpChannel { channel, config_block, tip, ordered }, Client::Replica(replica))
                 if self.view.has(replica) =>
             {
-                self.on_opening_ask(channel, replica, Way::AtTip { config_block, tip, ordered }, out);
+                self.on_opening_ask(at, channel, replica, Way::AtTip { config_block, tip, ordered }, out);
             }
             (Command::HandOver { regency, to }, Client::Replica(replica))
                 if self.view.leader(regency) == replica && self.view.has(to) =>
             {
                 out.push(Output::HandOver { regency, to });
             }
-            (Command::HandOver { .. }, _) => {
+            (Command::RaiseLevel { level, .. }, Client::Replica(replica)) if self.view.has(replica) => {
+                self.on_raise(at, level, out);
+            }
+            (Command::HandOver { .. } | Command::RaiseLevel { .. }, _) => {
                 out.push(Output::Skipped { channel: None, reason: SkipReason::NotAllowed });
             }
             (
@@ -134,7 +180,10 @@ impl Ordering {
         out: &mut Vec<Output>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
-            return skip(out, channel, SkipReason::ChannelNotOpen);
+            return match self.tombstones.get(&channel) {
+                Some(tombstone) => tombstone.leave_over(channel, sequence, envelopes, out),
+                None => skip(out, channel, SkipReason::ChannelNotOpen),
+            };
         };
         let open_before = chain.open_cut();
         let mut left_over = Vec::new();
@@ -170,7 +219,7 @@ impl Ordering {
         out: &mut Vec<Output>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
-            return skip(out, channel, SkipReason::ChannelNotOpen);
+            return self.skip_without_chain(channel, SkipReason::Moved, out);
         };
         let admitted = admit_config(&channel, envelope).map_err(SkipReason::from);
         match admitted.and_then(|envelope| chain.on_config(at, &envelope, sequence)) {
@@ -179,6 +228,9 @@ impl Ordering {
                 out.push(Output::Configured { channel: channel.clone(), config: Arc::clone(chain.config()) });
                 if chain.is_moved() {
                     out.push(Output::Moved { channel, tip: chain.tip() });
+                    if self.level >= Level::FORGETTING {
+                        self.forget_moved();
+                    }
                 }
             }
             Err(reason) => skip(out, channel, reason),
@@ -193,7 +245,7 @@ impl Ordering {
         out: &mut Vec<Output>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
-            return skip(out, channel, SkipReason::ChannelNotOpen);
+            return self.skip_without_chain(channel, SkipReason::NotOpenCut(number), out);
         };
         match chain.on_cut_ask(at, &self.view, replica, number) {
             Ok(block) => out.extend(block.map(Output::Block)),
@@ -201,10 +253,17 @@ impl Ordering {
         }
     }
 
-    fn on_opening_ask(&mut self, channel: ChannelId, replica: ReplicaId, way: Way, out: &mut Vec<Output>) {
+    fn on_opening_ask(
+        &mut self,
+        at: InstanceId,
+        channel: ChannelId,
+        replica: ReplicaId,
+        way: Way,
+        out: &mut Vec<Output>,
+    ) {
         match self.ask(&channel, replica, way) {
             Ok(None) => {}
-            Ok(Some(opening)) => self.open(opening, out),
+            Ok(Some(opening)) => self.open(at, opening, out),
             Err(reason) => skip(out, channel, reason),
         }
     }
@@ -216,22 +275,46 @@ impl Ordering {
             return Ok(None);
         }
         let opening = way.read(channel)?;
-        if let Some(chain) = self.chains.get(channel) {
-            let is_same = chain.opened_at() == opening.tip();
+        if let Some(stretch) = self.stretch(channel) {
+            let is_same = stretch.opened_at == opening.tip();
             return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
         }
-        if self.chains.len() >= CHANNELS_MAX {
+        if self.level >= Level::FORGETTING {
+            self.asks.make_room(replica);
+        } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
         }
         let voters = self.asks.on_ask(ask).ok_or(SkipReason::TooManyAsks)?;
         Ok(self.view.is_quorum(voters).then_some(opening))
     }
 
-    fn open(&mut self, opening: Opening, out: &mut Vec<Output>) {
+    fn open(&mut self, at: InstanceId, opening: Opening, out: &mut Vec<Output>) {
         let (chain, opened) = opening.open();
         self.asks.remove(&chain.channel);
-        self.chains.insert(chain.channel.clone(), chain);
+        self.chains.insert(chain.channel.clone(), Chain { active_at: at, ..chain });
+        if self.level >= Level::FORGETTING {
+            self.forget_idle(at);
+        }
         out.push(opened);
+    }
+
+    /// A correct member has verified the consents before it voted. Every member asks, and the first one counts.
+    fn on_raise(&mut self, at: InstanceId, level: Level, out: &mut Vec<Output>) {
+        if level > Level::HIGHEST {
+            return out.push(Output::LevelUnknown(level));
+        }
+        if level > self.level {
+            self.level = level;
+            // A member that was restored from a snapshot of level 1 does not know it.
+            self.chains.values_mut().for_each(|chain| chain.active_at = at);
+            self.forget_moved();
+            out.push(Output::LevelRaised(level));
+        }
+    }
+
+    fn skip_without_chain(&self, channel: ChannelId, if_moved: SkipReason, out: &mut Vec<Output>) {
+        let reason = if self.tombstones.contains_key(&channel) { if_moved } else { SkipReason::ChannelNotOpen };
+        skip(out, channel, reason);
     }
 }
 

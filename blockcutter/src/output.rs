@@ -13,6 +13,7 @@ use crate::admission::EnvelopeReject;
 use crate::chain::Tip;
 use crate::command::CommandError;
 use crate::config_block::ConfigBlockReject;
+use crate::level::Level;
 
 /// What a command has led to.
 #[derive(Clone, Debug)]
@@ -79,6 +80,10 @@ pub enum Output {
         /// Who is to lead instead.
         to: ReplicaId,
     },
+    /// The rules of this level are in force from the next command on.
+    LevelRaised(Level),
+    /// The group goes on by rules that this release does not have. Whatever comes out after this is not what the others compute: the replica must stop.
+    LevelUnknown(Level),
     /// A command, or one envelope of it, had no effect.
     Skipped {
         /// The channel it was for; none if it was for none, or the body could not be read.

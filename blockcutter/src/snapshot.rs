@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::codec::{CodecError, Reader, Writer};
-use mod_smart::{ReplicaId, View, Voters};
+use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, admit_envelope};
 use crate::asks::{OpeningAsk, OpeningAsks};
@@ -17,6 +17,8 @@ use crate::chain::{Chain, Tip};
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
+use crate::forgetting::Tombstone;
+use crate::level::Level;
 use crate::limits::{ASKS_PER_REPLICA_MAX, CHANNELS_MAX, ORDERED_DIGESTS_MAX};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
@@ -25,7 +27,10 @@ use crate::ordering::Ordering;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// Written by a version that this one does not know.
-    #[error("snapshot format {found} is not known, only {VERSION} is")]
+    #[error(
+        "snapshot format {found} is not known: this release reads those of levels up to {}; start the release that wrote it",
+        Level::HIGHEST
+    )]
     Version {
         /// The number in the snapshot.
         found: u16,
@@ -60,7 +65,7 @@ impl Ordering {
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
         let mut writer = Writer::default();
-        writer.u16(VERSION);
+        writer.u16(format_of(self.level));
         writer.raw(&self.view.group().0);
         writer.count(self.chains.len());
         for chain in self.chains.values() {
@@ -72,6 +77,9 @@ impl Ordering {
             write_channel(&mut writer, &ask.channel);
             writer.u16(ask.replica.0);
             writer.raw(&ask.genesis);
+        }
+        if self.level >= Level::FORGETTING {
+            write_past(&mut writer, self);
         }
         writer.finish()
     }
@@ -92,18 +100,21 @@ impl Ordering {
     pub fn successor(&self, snapshot: Bytes) -> Result<Self, RestoreError> {
         let mut reader = Reader::new(snapshot.clone());
         let found = reader.u16()?;
-        if found != VERSION {
-            return Err(RestoreError::Version { found });
-        }
+        let mut levels = (Level::FIRST.0..=Level::HIGHEST.0).map(Level);
+        let level = levels.find(|level| format_of(*level) == found).ok_or(RestoreError::Version { found })?;
         if reader.array()? != self.view.group().0 {
             return Err(RestoreError::OtherGroup);
         }
-        let mut ordering = Self::new(self.view.clone());
-        for _ in 0..read_count(&mut reader, CHANNELS_MAX)? {
+        let mut ordering = Self { level, ..Self::new(self.view.clone()) };
+        let forgets = level >= Level::FORGETTING;
+        for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {
             let chain = read_chain(&mut reader, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
         ordering.asks = read_asks(&mut reader, &ordering)?;
+        if forgets {
+            read_past(&mut reader, &mut ordering)?;
+        }
         reader.finish()?;
         // One state has one spelling. This also finds channels and asks that are out of order or named twice.
         if ordering.snapshot() != snapshot {
@@ -128,6 +139,36 @@ fn write_chain(writer: &mut Writer, chain: &Chain) {
         writer.raw(digest);
     }
     writer.u8(u8::from(chain.is_moved));
+}
+
+/// What [`Level::FORGETTING`] adds behind all that level 1 writes.
+fn write_past(writer: &mut Writer, ordering: &Ordering) {
+    ordering.chains.values().for_each(|chain| writer.u64(chain.active_at.0));
+    writer.count(ordering.tombstones.len());
+    for (channel, tombstone) in &ordering.tombstones {
+        write_channel(writer, channel);
+        write_tip(writer, tombstone.opened_at);
+        write_tip(writer, tombstone.tip);
+        writer.u64(tombstone.sequence);
+    }
+}
+
+fn read_past(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), RestoreError> {
+    for chain in ordering.chains.values_mut() {
+        chain.active_at = InstanceId(reader.u64()?);
+    }
+    for _ in 0..reader.u32()? {
+        let channel = read_channel(reader).map_err(RestoreError::Channel)?;
+        let tombstone = Tombstone { opened_at: read_tip(reader)?, tip: read_tip(reader)?, sequence: reader.u64()? };
+        ordering.tombstones.insert(channel, tombstone);
+    }
+    let has_moved = |channel| ordering.tombstones.contains_key(channel);
+    if ordering.chains.iter().any(|(channel, chain)| chain.is_moved || has_moved(channel))
+        || ordering.asks.iter().any(|ask| ordering.tombstones.contains_key(&ask.channel))
+    {
+        return Err(RestoreError::Contradiction("a channel that has moved is not forgotten"));
+    }
+    Ok(())
 }
 
 fn write_tip(writer: &mut Writer, tip: Tip) {
@@ -240,8 +281,11 @@ impl From<ConfigBlockReject> for RestoreError {
     }
 }
 
-/// Of the format of snapshots.
-const VERSION: u16 = 2;
+/// Each level has a format of its own, which so tells the level.
+const fn format_of(level: Level) -> u16 {
+    level.0 + 1
+}
+
 /// A length.
 const LENGTH_BYTES: usize = 4;
 

@@ -39,6 +39,9 @@ pub const ALPN_GRPC: &[u8] = b"h2";
 /// Between replicas of a group.
 pub const ALPN_MESH: &[u8] = b"ordering-mesh/1";
 
+/// The same, with notices. Who dials it offers [`ALPN_MESH`] too, for nodes of the first release.
+pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
+
 /// Between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
@@ -192,6 +195,9 @@ pub fn client_config(
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![protocol.to_vec()];
+    if protocol == ALPN_MESH_2 {
+        config.alpn_protocols.push(ALPN_MESH.to_vec());
+    }
     config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
 }
@@ -240,7 +246,7 @@ pub enum Protocol {
 #[must_use]
 pub fn protocol_of(connection: &CommonState) -> Protocol {
     match connection.alpn_protocol() {
-        Some(ALPN_MESH) => Protocol::Mesh,
+        Some(ALPN_MESH | ALPN_MESH_2) => Protocol::Mesh,
         Some(ALPN_FRONTEND) => Protocol::Frontend,
         _ => Protocol::Grpc,
     }

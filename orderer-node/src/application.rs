@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use blockcutter::{Ahead, Command, CutBlock, CutTimers, Ordering, Output, SkipReason};
+use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -120,25 +120,27 @@ impl Application {
             }
         }
         self.timers = CutTimers::of(&self.ordering, self.clock.now());
-        self.in_force.set(self.ordering.configurations());
+        self.in_force.set_rules(self.ordering.rules());
         Ok(())
     }
 
     /// Brings what surrounds one channel to where the state is.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
-        let Some(chain) = self.ordering.chain(id) else { return Ok(()) };
-        let tip = tip_of(chain.tip());
+        let Some(stretch) = self.ordering.stretch(id) else { return Ok(()) };
+        let tip = tip_of(stretch.tip);
         let (channels, joined, name) = (self.channels.clone(), Arc::clone(channel), id.clone());
         let refuse = move |fault| {
             refuse_other_chain(&name, &joined, fault)?;
             channels.remove(&name);
             Ok(())
         };
-        let span = (chain.opened_at().number, tip);
+        let span = (stretch.opened_at.number, tip);
         self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, span, refuse)?;
-        channel.served.install_config(Arc::clone(chain.config()));
+        if let Some(chain) = self.ordering.chain(id) {
+            channel.served.install_config(Arc::clone(chain.config()));
+        }
         channel.open.send_replace(true);
-        if chain.is_moved() {
+        if stretch.is_moved {
             channel.moved.send_replace(Some(tip));
         }
         Ok(())
@@ -159,7 +161,7 @@ impl Application {
     /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been taken
     /// up after any block: what is missing here up to that one is fetched then.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
-        let Some(opened) = self.ordering.chain(id).map(|chain| tip_of(chain.opened_at())) else { return Ok(()) };
+        let Some(opened) = self.ordering.stretch(id).map(|it| tip_of(it.opened_at)) else { return Ok(()) };
         if opened == channel.opened_at {
             return Ok(());
         }
@@ -189,7 +191,7 @@ impl Application {
     /// Executes a decision: the blocks it completes are on their way when this returns.
     ///
     /// # Errors
-    /// A block contradicts one that this node has stored.
+    /// A block contradicts one that this node has stored, or the group goes on at a level that is unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
@@ -209,6 +211,7 @@ impl Application {
                     self.on_configured(&channel, config);
                 }
                 Output::Moved { channel, tip } => self.on_moved(&channel, tip_of(tip)),
+                Output::LeftOver { .. } if decision.instance <= self.left_overs.settled => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
                     self.left_overs.take(channel, sequence, envelopes);
                 }
@@ -218,6 +221,11 @@ impl Application {
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
+                Output::LevelRaised(level) => {
+                    self.in_force.set_rules(self.ordering.rules());
+                    tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
+                }
+                Output::LevelUnknown(level) => return Err(Fault::Level(level)),
                 Output::Skipped { channel, reason } => self.on_skipped(channel.as_ref(), &reason),
             }
         }
@@ -292,6 +300,12 @@ impl Application {
         closed.filter_map(|(_, channel)| channel.opening.load().as_deref().cloned()).collect()
     }
 
+    /// By which rules it executes.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        self.ordering.level()
+    }
+
     /// What its channels leave over after they have moved.
     #[must_use]
     pub const fn left_overs(&self) -> &LeftOvers {
@@ -305,7 +319,7 @@ impl Application {
     }
 
     fn on_opened(&self, id: &ChannelId) -> Result<(), Fault> {
-        self.in_force.set(self.ordering.configurations());
+        self.in_force.set_rules(self.ordering.rules());
         let Some(channel) = self.channels.get(id) else {
             tracing::info!(channel = %id, "channel opened in this ordering group, but not joined here");
             return Ok(());
@@ -314,7 +328,7 @@ impl Application {
         if let Err(fault) = taken_up {
             return self.leave_other_chain(id, &channel, fault);
         }
-        let after = self.ordering.chain(id).map_or(0, |chain| chain.opened_at().number);
+        let after = self.ordering.stretch(id).map_or(0, |stretch| stretch.opened_at.number);
         tracing::info!(channel = %id, after, "channel is open: a quorum of this ordering group has the same chain up to here");
         Ok(())
     }
@@ -329,7 +343,7 @@ impl Application {
 
     /// Requests that name it are judged by it from now on, and so is what clients send here.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
-        self.in_force.set(self.ordering.configurations());
+        self.in_force.set_rules(self.ordering.rules());
         if let Some(channel) = self.channels.get(id) {
             channel.served.install_config(config);
         }

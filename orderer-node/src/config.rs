@@ -26,6 +26,7 @@ use serde::Deserialize;
 pub(crate) use self::contradiction::{Contradiction, check_limits, check_sockets};
 use self::http::WrittenHttp;
 pub use self::listen_address::{ListenAddress, NotAnAddress, ResolveError};
+pub use self::ordering::GroupLife;
 use self::ordering::WrittenOrdering;
 pub(crate) use self::services::CERTIFICATE_EXPIRY_WARNING;
 pub use self::services::{
@@ -66,6 +67,8 @@ pub struct Resolved {
     pub limits: Limits,
     /// What the members of a group share besides the channels' configurations.
     pub group_settings: GroupSettings,
+    /// To which level groups may rise, and when they end.
+    pub group_life: GroupLife,
     /// Unix sockets to serve on.
     pub sockets: Sockets,
     /// Whether this process also runs a frontend: Broadcast and Deliver on its own listener.
@@ -359,6 +362,7 @@ impl Written {
             channels: self.channels.into_iter().map(|block| place.file(block)).collect(),
             addresses: self.node.into_iter().map(|node| (node.name, node.address)).collect(),
             limits: self.ordering.limits(&place)?,
+            group_life: self.ordering.life(&place)?,
             group_settings: self.ordering.settings(&place)?,
             sockets,
             embedded_frontend: self.embedded_frontend,

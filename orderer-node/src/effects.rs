@@ -188,7 +188,8 @@ async fn perform_all(
                 if performer.progress.is_wanted() {
                     performer.request(&[]);
                 }
-                for ask in openings.take_due(|| application.to_open()) {
+                let raise = || performer.mesh.raise(application.level());
+                for ask in openings.take_due(|| raise().into_iter().chain(application.to_open()).collect()) {
                     performer.request(&[ask]);
                 }
             }
@@ -285,7 +286,7 @@ impl Performer {
     /// The protocol bounds what a replica says to itself, so a full queue is a mistake of ours; its repair is the same as
     /// after a loss.
     fn tell_ourselves(&self, event: Event) {
-        if self.own.try_send(event).is_err() {
+        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
             tracing::error!("the replica does not hear itself: its own queue is full or closed");
         }
     }

@@ -62,7 +62,7 @@ pub fn start(
     })?;
     for replica in replicas {
         if let Some(signs) = mesh.signs_of_life(replica) {
-            tokio::spawn(pass_on(signs, replica, frontend.clone()));
+            tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
         }
     }
     Ok(EmbeddedFrontend(frontend))
@@ -91,6 +91,11 @@ impl EmbeddedFrontend {
     #[must_use]
     pub fn as_submit(&self) -> Arc<dyn Submit> {
         Arc::new(self.0.clone())
+    }
+
+    /// Ends its tasks and links.
+    pub(crate) async fn stop(&self) {
+        self.0.stop().await;
     }
 
     /// What it has seen.

@@ -68,6 +68,12 @@ pub enum Fault {
         "this replica has voted in instance {0} and does not know of it: its data folder is an older copy or runs twice, or its disk lost what it had said to be written. It begins again like one that lost its disk"
     )]
     Forgotten(InstanceId),
+    /// The group goes on by rules that this release does not have.
+    #[error(
+        "its ordering group goes on at level {0}, and this release executes levels up to {highest}: start a release with level {0}, which goes on from here",
+        highest = blockcutter::Level::HIGHEST
+    )]
+    Level(blockcutter::Level),
     /// A task that must run for ever ended.
     #[error("the {0} task ended")]
     Ended(&'static str),

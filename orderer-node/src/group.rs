@@ -120,7 +120,7 @@ pub struct GroupHandle {
     pub control: mpsc::Sender<Control>,
 }
 
-/// Recovers the state of a group and starts its tasks.
+/// Recovers the state of a group and starts its tasks. They end, one after the other, once its mesh is closed.
 ///
 /// # Errors
 /// The disk fails, or what is on it belongs to another group or history; the text names the file. Damage is no error:
@@ -153,7 +153,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
     tokio::spawn(signer::run(jobs, block_signer.clone(), sign.clone(), faults.clone()));
 
-    let disk = DirDisk::open(dir.join("frontends")).context("cannot use the folder of frontends' credentials")?;
+    let disk = DirDisk::open(dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
     let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
     let vote_keys = Arc::new(VoteKeyStore::open(&dir, Arc::clone(&keyring)).context("cannot read the vote keys")?);
     let (signer, limits_of_fetching) = (block_signer.clone(), CatchUpLimits::default());
@@ -167,6 +167,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     });
     let clock = Clock::forgiving(vec![verify.clone(), hear.clone()]);
     let (in_force, judge) = BodyJudge::new(verification);
+    let judge = judge.among(keyring.levels().members().clone());
     let (fetch_interval, forgetfulness) = (limits.fetch_interval, Forgetfulness::of(&dir));
     let recovery = Recovery {
         me,
@@ -230,7 +231,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let memory = Memory { votes, retreat: Retreat::new(me, view.clone()), forgetfulness, faults: faults.clone() };
     let outbox = Outbox { batches, orphans: left_behind, memory };
     let ordering = replica_task::run(replica, clock, Inbox { outside, own }, outbox, standing_sender);
-    tokio::spawn(Stage::Order.follow(ordering));
+    tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 
     let signer = block_signer;
     let host = SessionHost {
@@ -256,7 +257,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     tokio::spawn(async move { following.follow_configurations().await });
     let seen = Seen { misbehaviour: Arc::clone(&misbehaviour), vote_arrivals: Arc::default(), vote_keys };
     let vote_arrivals = Arc::clone(&seen.vote_arrivals);
-    tokio::spawn(Stage::Intake.follow(follow_mesh(events, mesh, Arc::clone(&sessions), hear, seen)));
+    let hearing = follow_mesh(events, mesh.clone(), Arc::clone(&sessions), hear, seen);
+    tokio::spawn(mesh.until_closed(Stage::Intake.follow(hearing)));
     Ok(GroupHandle {
         sessions,
         standing,
@@ -407,6 +409,10 @@ async fn report_disk(thread: DiskThread, faults: Faults) {
         faults.report(fault.into());
     }
 }
+
+/// Folders within that of a group.
+pub(crate) const CHECKPOINTS: &str = "checkpoints";
+pub(crate) const FRONTENDS: &str = "frontends";
 
 /// Channels that may be waiting to be added or removed.
 const CONTROLS_MAX: usize = 16;

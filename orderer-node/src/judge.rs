@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use blockcutter::{Configurations, Objection, Verification};
+use blockcutter::level::Members;
+use blockcutter::{Configurations, Level, Objection, Rules, Verification};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_shim::admission::report_disagreement;
@@ -16,12 +17,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// Tells judges which configurations are in force.
 #[derive(Clone, Debug)]
-pub struct InForce(watch::Sender<Arc<Configurations>>);
+pub struct InForce {
+    rules: watch::Sender<Arc<Rules>>,
+    configurations: watch::Sender<Arc<Configurations>>,
+}
 
 /// Judges bodies. Clones share what they know.
 #[derive(Clone, Debug)]
 pub struct BodyJudge {
+    rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
+    members: Option<Arc<Members>>,
     verification: Verification,
 }
 
@@ -29,8 +35,20 @@ impl BodyJudge {
     /// A judge that knows of no configuration yet, and who is to tell it.
     #[must_use]
     pub fn new(verification: Verification) -> (InForce, Self) {
-        let (sender, configurations) = watch::channel(Arc::default());
-        (InForce(sender), Self { configurations, verification })
+        let in_force = InForce { rules: watch::Sender::default(), configurations: watch::Sender::default() };
+        let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
+        (in_force, Self { rules, configurations, members: None, verification })
+    }
+
+    /// One that lets the level be raised when these consent.
+    pub(crate) fn among(self, members: Members) -> Self {
+        Self { members: Some(Arc::new(members)), ..self }
+    }
+
+    /// The level in force.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.rules.borrow().level()
     }
 
     /// May our replica hold this body?
@@ -50,12 +68,12 @@ impl BodyJudge {
     }
 
     fn judge_by(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
-        let configurations = Arc::clone(&self.configurations.borrow());
+        let rules = Arc::clone(&self.rules.borrow());
         let stage = match verification {
             Verification::Full => Stage::VerifyClient,
             Verification::Frontends => Stage::Decode,
         };
-        let verdict = stage.within(|| blockcutter::judge(body, origin, &configurations, verification));
+        let verdict = stage.within(|| rules.judge(body, origin, self.members.as_deref(), verification));
         report_disagreement();
         verdict
     }
@@ -76,9 +94,9 @@ impl BodyJudge {
 
     /// Waits until this configuration is in force, or was. Says if it came in time.
     pub async fn wait_for(&self, channel: &ChannelId, sequence: u64) -> bool {
-        let mut configurations = self.configurations.clone();
-        let is_there = |known: &Arc<Configurations>| known.get(channel).is_some_and(|it| it.sequence() >= sequence);
-        let waited = tokio::time::timeout(AHEAD_WAIT_MAX, configurations.wait_for(is_there)).await;
+        let mut rules = self.rules.clone();
+        let reached = rules.wait_for(|rules| rules.has_reached(channel, sequence));
+        let waited = tokio::time::timeout(AHEAD_WAIT_MAX, reached).await;
         matches!(waited, Ok(Ok(_)))
     }
 }
@@ -86,7 +104,13 @@ impl BodyJudge {
 impl InForce {
     /// These are in force now.
     pub fn set(&self, configurations: Configurations) {
-        self.0.send_replace(Arc::new(configurations));
+        self.set_rules(configurations.into());
+    }
+
+    /// The same at any level.
+    pub fn set_rules(&self, rules: Rules) {
+        self.configurations.send_replace(Arc::clone(rules.configurations()));
+        self.rules.send_replace(Arc::new(rules));
     }
 }
 

@@ -9,6 +9,7 @@
 mod frontend_door;
 mod frontends;
 mod keyring;
+mod levels;
 mod local_msp;
 mod signing;
 #[cfg(test)]
@@ -16,6 +17,7 @@ pub(crate) mod test_authority;
 mod vote;
 mod vote_binding;
 
+pub(crate) use self::levels::{LevelNotice, Levels};
 pub use frontend_door::AdmitError;
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::{BindError, NodeKeyring};

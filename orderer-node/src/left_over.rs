@@ -17,7 +17,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::broadcast::{Order, Submit, SubmitError};
 use futures::StreamExt as _;
 use futures::stream::{FuturesOrdered, FuturesUnordered};
-use mod_smart::GroupId;
+use mod_smart::{GroupId, InstanceId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -31,6 +31,8 @@ pub struct LeftOvers {
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
+    /// What was left over up to this instance was passed on before the group last ended.
+    pub(crate) settled: InstanceId,
 }
 
 /// The other end.
@@ -77,7 +79,10 @@ pub fn left_overs() -> (LeftOvers, LeftOverQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
     let (sender, passed_on) = watch::channel(0);
     let room = Arc::new(Semaphore::new(LEFT_OVER_BYTES_MAX));
-    (LeftOvers { queue, room, taken: watch::Sender::new(0), passed_on }, LeftOverQueue { waiting, passed_on: sender })
+    (
+        LeftOvers { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
+        LeftOverQueue { waiting, passed_on: sender },
+    )
 }
 
 impl LeftOvers {
@@ -105,6 +110,11 @@ impl LeftOvers {
     #[must_use]
     pub fn taken(&self) -> u64 {
         *self.taken.borrow()
+    }
+
+    /// Was something taken that is neither passed on nor on the disk?
+    pub(crate) fn is_under_way(&self) -> bool {
+        *self.passed_on.borrow() < self.taken()
     }
 
     /// Waits until the first so many have been passed on or are on the disk, for ever if the node stops before.

@@ -23,9 +23,11 @@ mod limits;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use blockcutter::{Command, Level};
 use bytes::Bytes;
 use frontend_shim::directory::Directory;
 use frontend_shim::group_terms::GroupTerms;
@@ -145,6 +147,7 @@ impl Mesh {
             peers,
             events,
             stop: stop.clone(),
+            is_wanted: AtomicBool::new(false),
         });
         for peer in shared.peers.values() {
             tokio::spawn(Stage::MeshSocket.follow(dialer::keep_dialling(Arc::clone(&shared), Arc::clone(peer))));
@@ -216,6 +219,31 @@ impl MeshHandle {
     pub fn close(&self) {
         self.shared.stop.cancel();
     }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.stop.is_cancelled()
+    }
+
+    /// Lets work end with the mesh.
+    pub(crate) fn until_closed<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> + use<F> {
+        self.shared.stop.clone().run_until_cancelled_owned(work)
+    }
+
+    /// Notes that somebody asks for the group of a closed mesh. The door does so for members.
+    pub(crate) fn knock(&self) {
+        self.shared.is_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Has somebody, since the last call?
+    pub(crate) fn take_knock(&self) -> bool {
+        self.shared.is_wanted.swap(false, Ordering::Relaxed)
+    }
+
+    /// The command that raises a group of this level, if all members consent and are there: one that is away may be going back to an earlier release.
+    pub(crate) fn raise(&self, from: Level) -> Option<Command> {
+        let are_there = self.shared.peers.values().all(|peer| peer.meter.is_heard());
+        self.shared.keyring.levels().raise(from).filter(|_| are_there)
+    }
 }
 
 /// What all links of a mesh share.
@@ -231,6 +259,8 @@ struct Shared {
     peers: BTreeMap<ReplicaId, Arc<PeerState>>,
     events: mpsc::Sender<MeshEvent>,
     stop: CancellationToken,
+    /// Has somebody asked for the group after the mesh was closed?
+    is_wanted: AtomicBool,
 }
 
 /// What the two links with one peer share.

@@ -179,7 +179,7 @@ impl Node {
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
         let mut listeners = vec![listener.start(self.security(config)?, doors, limits)];
         if let Some(cluster) = cluster {
-            let protocols = [tls::ALPN_MESH, tls::ALPN_FRONTEND];
+            let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
@@ -245,14 +245,14 @@ impl Node {
             router: config.embedded_frontend.then(|| Arc::clone(router)),
             faults,
         };
-        let registrar = Registrar::start(RegistrarSetup {
+        let setup = RegistrarSetup {
             data_dir: config.data_dir.clone(),
             tls_key: self.tls_key.clone(),
             tls: self.tls.clone(),
             channels: self.channels.clone(),
             hosting,
-        })
-        .await?;
+        };
+        let registrar = Registrar::start_with(setup, config.group_life).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
             match registrar.join(block).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
@@ -285,7 +285,7 @@ impl Node {
         } else {
             ClientAuth::Requested
         };
-        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH, tls::ALPN_FRONTEND];
+        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
     }
 }
@@ -321,10 +321,16 @@ async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Regi
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
     while let Some(Accepted { socket, peer, certificates, standing }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };
-        let hosts = registrar.hosting().session_hosts();
+        let registrar = registrar.clone();
+        let hosts = move |group| {
+            if standing != Standing::Stranger {
+                registrar.hosting().ask_for(group);
+            }
+            registrar.hosting().session_hosts()
+        };
         let pace = Arc::clone(if standing == Standing::Stranger { &of_strangers } else { &of_others });
         tokio::spawn(async move {
-            let session = sessions::serve(&hosts, socket, Caller::Tls(certificate));
+            let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
             match Stage::SessionSocket.follow(session).await {
                 Ok(()) => tracing::debug!(%peer, "a frontend session ended"),
                 Err(end @ (SessionEnd::Garbage(_) | SessionEnd::Refused(_))) => {

@@ -21,6 +21,7 @@ mod join_block;
 mod kept_settings;
 mod ledgers;
 mod lookout;
+mod rest;
 mod sources;
 mod store;
 mod succession;
@@ -47,6 +48,7 @@ use self::hosting::{Arrival, Joining};
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys, group_of};
 use self::store::JoinStore;
+use crate::config::GroupLife;
 use crate::joined::JoinedChannel;
 use crate::keys::SigningKey;
 use crate::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
@@ -128,6 +130,14 @@ impl Registrar {
     /// # Errors
     /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
     pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
+        Self::start_with(setup, GroupLife::default()).await
+    }
+
+    /// The same, with what the operator says about the life of groups.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
         let (store, mut kept) = JoinStore::open(&data_dir.join(JOINED))?;
@@ -136,7 +146,7 @@ impl Registrar {
             keys,
             tls,
             channels,
-            hosting: Hosting::new(hosting),
+            hosting: Hosting::new(hosting, life.level),
             store,
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
@@ -147,6 +157,7 @@ impl Registrar {
         let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut kept).map(|()| kept));
         let kept = taking_over.await.context("taking over chains")??;
         registrar.0.take_up(kept.joined).await?;
+        tokio::spawn(rest::watch(Arc::downgrade(&registrar.0), life.rest_time));
         Ok(registrar)
     }
 
@@ -216,7 +227,7 @@ impl Inner {
     }
 
     /// Takes up the channels that were joined before the node started. Recovery of a group needs all of its channels at
-    /// once, those that have moved away included. A group that orders none of them any more works on: there may be something
+    /// once, those that have moved away included. A group that orders none of them any more starts too: there may be something
     /// left over in it, and members who come late.
     async fn take_up(self: &Arc<Self>, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<()> {
         let _change = self.change.lock().await;

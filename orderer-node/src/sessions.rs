@@ -30,7 +30,7 @@ use frontend_shim::group_terms::GroupTerms;
 use frontend_shim::keys::Credential;
 use frontend_shim::stages::Stage;
 use frontend_shim::tls::Spki;
-use mod_smart::{Event, FrontendId, ReplicaId, View};
+use mod_smart::{Event, FrontendId, GroupId, ReplicaId, View};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -120,6 +120,18 @@ pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Re
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    serve_among(|_| hosts.to_vec(), io, caller).await
+}
+
+/// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps no other group from ending.
+pub(crate) async fn serve_among<IO>(
+    hosts: impl FnOnce(GroupId) -> Vec<Arc<SessionHost>>,
+    io: IO,
+    caller: Caller,
+) -> Result<(), SessionEnd>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
     let (read, write) = tokio::io::split(io);
     let mut reader = FrameReader::new(read, HELLO_FRAME_BYTES_MAX);
     let mut writer = FrameWriter::new(write);
@@ -127,12 +139,17 @@ where
         tokio::time::timeout(HELLO_TIMEOUT, read_message(&mut reader)).await.map_err(|_| SessionEnd::NoHello)??;
     let hello = match hello {
         Some(ToNode::Hello(hello)) => hello,
-        Some(ToNode::Read(read)) => return door::serve(hosts, read, &caller, reader, writer).await,
+        Some(ToNode::Read(read)) => {
+            let host = hosts(read.group).into_iter().find(|host| host.view.group() == read.group);
+            return door::serve(host.as_deref(), read, &caller, reader, writer).await;
+        }
         _ => return Err(SessionEnd::NoHello),
     };
+    let hosts = hosts(hello.group);
     let of_members = || hosts.iter().find(|host| host.terms.members == hello.terms.members);
     let named = hosts.iter().find(|host| host.view.group() == hello.group).or_else(of_members).or(hosts.first());
     let Some(host) = named.cloned() else { return Err(SessionEnd::NoHello) };
+    drop(hosts);
     let (owner, caller) = match host.admit(&hello, &caller).await {
         Ok(admitted) => admitted,
         Err(reason) => return refuse(&mut writer, reason).await,
@@ -167,6 +184,7 @@ where
         ended = write_all(writer, first, (answer_queue, push_queue), refusal.subscribe()) => ended,
         reason = host.refuses(&caller, &refusal) => Err(SessionEnd::Refused(reason)),
         () = seat.taken() => Ok(()),
+        () = host.inbox.closed() => Ok(()),
     };
     host.table.remove(frontend, &answers);
     // Whoever is told so may close the connection before we do.

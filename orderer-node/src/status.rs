@@ -4,6 +4,7 @@
 //! The client side of the report is `frontend_shim`'s, the sections about ordering, mesh, journal and listeners are added here.
 
 mod journal;
+mod levels;
 mod node_report;
 mod ordering;
 mod text;
@@ -15,6 +16,8 @@ use frontend_shim::stages::StageReport;
 use frontend_shim::status::{Counters, StatusReport};
 
 pub use self::journal::JournalReport;
+use self::levels::LevelReport;
+use self::node_report::section;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::text::text;
@@ -44,12 +47,17 @@ impl NodeStatus {
     pub fn node_report(&self) -> NodeReport {
         let groups = self.registrar.hosting().list();
         let (working, resting) = groups.iter().partition::<Vec<_>, _>(|group| !group.is_resting());
+        let ended: Vec<_> = self.registrar.hosting().list_ended().iter().map(ToString::to_string).collect();
+        let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
+        let mut client_side = StatusReport::of(&self.channels, &self.counters);
+        section(&mut client_side.sections, "levels", &levels);
+        section(&mut client_side.sections, "ended_groups", &ended);
         let (working, resting) = (working.into_iter(), resting.into_iter());
         NodeReport {
-            client_side: StatusReport::of(&self.channels, &self.counters),
+            client_side,
             traffic: self.counters.traffic(&self.channels),
             groups: working.map(|group| GroupReport::of(group, &self.channels)).collect(),
-            resting: resting.map(|group| group.id().to_string()).collect(),
+            resting: resting.map(|group| group.id().to_string()).chain(ended).collect(),
             left_over: groups.iter().flat_map(|group| LeftOverReport::all_of(group)).collect(),
             mesh_door: self.mesh_door.counters(),
             frontends: groups

@@ -5,6 +5,7 @@ mod admission;
 mod ahead;
 mod corpus;
 mod hand_over;
+mod levels;
 mod ordering;
 mod real_chain;
 mod replication;

@@ -175,7 +175,7 @@ fn a_snapshot_is_read_by_its_own_group_and_version_only() {
     let other_group = View::flat(GroupId([2; 32]), 4).unwrap();
     assert_eq!(Ordering::restore(other_group, snapshot.clone()).unwrap_err(), RestoreError::OtherGroup);
     let mut newer = snapshot.to_vec();
-    newer[1] += 1;
+    newer[1] += blockcutter::Level::HIGHEST.0 as u8;
     let found = u16::from(newer[1]);
     assert_eq!(Ordering::restore(view(4), newer.into()).unwrap_err(), RestoreError::Version { found });
     assert!(matches!(Ordering::restore(view(4), Bytes::new()), Err(RestoreError::Codec(_))));

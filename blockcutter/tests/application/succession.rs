@@ -14,7 +14,7 @@ use crate::world::{
 };
 
 /// The old group after the config block that takes a consenter away, and its blocks.
-fn moved() -> (Ordering, Vec<CutBlock>) {
+pub fn moved() -> (Ordering, Vec<CutBlock>) {
     let mut ordering = opened(&Genesis::free().block());
     let mut cut = Vec::new();
     cut.extend(blocks(&order_envelopes(&mut ordering, (0..12).map(envelope).collect())));

@@ -29,6 +29,7 @@ pub const SNAPSHOT: Target = Target {
             Seed::new("empty", Ordering::new(VIEW.clone()).snapshot()),
             Seed::new("one-channel", ORDERING.snapshot()),
             Seed::new("taken-up", taken_up().snapshot()),
+            Seed::new("level-2", raised().snapshot()),
         ]
     },
     heap: Heap { base: 512 << 10, per_byte: 128 },
@@ -67,6 +68,13 @@ fn body(input: &[u8]) -> Outcome {
         Ok(()) => Outcome::accepted(format_args!("{} cut, frontend {}", size(blocks), by_frontend.is_ok())),
         Err(reject) => Outcome::refused(reject),
     }
+}
+
+fn raised() -> Ordering {
+    let raise = command::encode(&[Command::RaiseLevel { level: blockcutter::Level(2), consents: Vec::new() }]);
+    let mut ordering = ORDERING.clone();
+    ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &raise, &mut Vec::new());
+    ordering
 }
 
 fn snapshot(input: &[u8]) -> Outcome {

@@ -100,6 +100,8 @@ impl Application {
                 | Output::Configured { .. }
                 | Output::Moved { .. }
                 | Output::LeftOver { .. }
+                | Output::LevelRaised(_)
+                | Output::LevelUnknown(_)
                 | Output::Skipped { .. } => {}
             }
         }

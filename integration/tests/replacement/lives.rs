@@ -33,6 +33,7 @@ use orderer_node::client::EnvelopeFactory;
 use self::plan::{Beginning, Oddity, Plan, Step, With};
 use crate::clients::Clients;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
+use crate::rest::SHORT_REST;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {
@@ -72,7 +73,7 @@ struct Life {
 
 impl Life {
     async fn live(mut self) {
-        let clients = self.clients(2, CLIENTS_PAUSE);
+        let clients = self.clients();
         if let Oddity::Misleads(liar) = self.plan.oddity {
             self.mislead_somebody(liar).await;
         }
@@ -83,6 +84,10 @@ impl Life {
                 self.come_late(late, percent).await;
             }
             self.take(step, id).await;
+            if self.plan.has_short_rest && matches!(step, Step::Move | Step::Replace) {
+                // The next step comes before the old group ends, meanwhile, or afterwards.
+                tokio::time::sleep(SHORT_REST.mul_f64(0.7 + self.random.f64())).await;
+            }
             tokio::time::sleep(Duration::from_millis(self.random.u64(..300))).await;
         }
         self.sent.extend(clients.stop().await);
@@ -110,7 +115,7 @@ impl Life {
         for id in 1..=4 {
             self.orderers.stop(id, Signal::SIGTERM).await;
             let said = self.orderers.said(id);
-            assert_eq!(said.lines().find(|line| line.contains(ACCUSATION) || line.contains("panicked")), None);
+            assert_eq!(said.lines().find(|line| NEVER_SAID.iter().any(|it| line.contains(it))), None);
         }
     }
 
@@ -168,9 +173,9 @@ impl Life {
         }
     }
 
-    fn clients(&self, count: usize, pause: Duration) -> Clients {
+    fn clients(&self) -> Clients {
         let serving: Vec<u16> = (1..=4).filter(|id| self.serves(*id)).collect();
-        Clients::wandering(&self.orderers, &serving, count, pause)
+        Clients::wandering(&self.orderers, &serving, 2, CLIENTS_PAUSE)
     }
 
     /// Who has been started.
@@ -229,4 +234,5 @@ const CLIENTS_PAUSE: Duration = Duration::from_millis(400);
 /// How often somebody joins again until it is given a wrong block.
 const MISLED_WITHIN: usize = 30;
 
-const ACCUSATION: &str = "no correct replica does this";
+const NEVER_SAID: [&str; 4] =
+    ["no correct replica does this", "panicked", "still holds its files", "cannot start again"];

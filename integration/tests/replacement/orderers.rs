@@ -382,6 +382,11 @@ impl Orderers {
         self.place.folder.path().join(name).display().to_string()
     }
 
+    /// A section of a node's status.
+    pub async fn section(&self, id: u16, name: &str) -> serde_json::Value {
+        get(self.operations(id), "/status.json").await.json()["sections"][name].take()
+    }
+
     pub async fn info(&self, id: u16) -> serde_json::Value {
         get(self.admin(id), &format!("/participation/v1/channels/{CHANNEL}")).await.json()
     }

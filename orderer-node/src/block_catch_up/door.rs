@@ -24,7 +24,7 @@ use crate::sessions::{Caller, SessionEnd, SessionHost};
 
 /// Serves a reader until either side ends it.
 pub(crate) async fn serve<R, W>(
-    hosts: &[Arc<SessionHost>],
+    host: Option<&SessionHost>,
     read: Read,
     caller: &Caller,
     reader: FrameReader<R>,
@@ -34,7 +34,6 @@ where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let host = hosts.iter().find(|host| host.view.group() == read.group);
     let refusal = match host {
         _ if read.version != VERSION => format!("this node speaks version {VERSION}, not {}", read.version),
         None => format!("this node does not serve ordering group {}", read.group),
@@ -66,7 +65,11 @@ struct Visit<'a, W> {
 
 impl<W: AsyncWrite + Unpin> Visit<'_, W> {
     async fn serve<R: AsyncRead + Unpin>(mut self, reader: FrameReader<R>) -> Result<(), SessionEnd> {
-        self.answer(reader).await?;
+        let replica = &self.host.inbox;
+        tokio::select! {
+            answered = self.answer(reader) => answered?,
+            () = replica.closed() => return Ok(()),
+        }
         // The reader may be gone for good.
         let _ = timeout(READER_STALLED_MAX, self.writer.shutdown()).await;
         Ok(())

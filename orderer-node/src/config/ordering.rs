@@ -2,11 +2,42 @@
 
 use std::time::Duration;
 
+use blockcutter::Level;
 use frontend_shim::group_settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
 use mod_smart::Limits;
 use serde::Deserialize;
 
 use super::{ConfigError, Place, check_limits};
+
+/// What the operator of one node says about the life of its groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupLife {
+    /// The last level that this node consents to. It executes whichever its groups have reached.
+    pub level: Level,
+    /// How long a group without channels must be quiet before it ends.
+    pub rest_time: Duration,
+}
+
+impl Default for GroupLife {
+    fn default() -> Self {
+        Self { level: Level::FIRST, rest_time: Duration::from_secs(300) }
+    }
+}
+
+impl GroupLife {
+    /// The level that was written, or what is wrong with it.
+    pub(crate) fn level(written: Option<u16>) -> Result<Level, String> {
+        let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
+        let known = Some(level).filter(|level| (first..=highest).contains(level));
+        known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
+    }
+
+    /// The same of the rest time. A group that starts again needs some time to be of use.
+    pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
+        if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
+    }
+}
 
 /// What was written; what is not there keeps its default.
 #[derive(Debug, Default, Deserialize)]
@@ -17,6 +48,8 @@ pub(super) struct WrittenOrdering {
     decision_time_ms: Option<u64>,
     checkpoint_interval: Option<u64>,
     batch_requests_max: Option<usize>,
+    level: Option<u16>,
+    rest_time_ms: Option<u64>,
     fault_model: Option<FaultModel>,
     delta: Option<usize>,
     heavy: Option<Vec<u32>>,
@@ -42,6 +75,14 @@ impl WrittenOrdering {
         limits.batch_requests_max = self.batch_requests_max.unwrap_or(limits.batch_requests_max);
         place.consistent(check_limits(&limits))?;
         Ok(limits)
+    }
+
+    pub(super) fn life(&self, place: &Place<'_>) -> Result<GroupLife, ConfigError> {
+        let rest_time = self.rest_time_ms.map_or(GroupLife::default().rest_time, Duration::from_millis);
+        Ok(GroupLife {
+            level: GroupLife::level(self.level).map_err(|why| place.wrong("ordering.level", why))?,
+            rest_time: GroupLife::rest_time(rest_time).map_err(|why| place.wrong("ordering.rest_time_ms", why))?,
+        })
     }
 
     pub(super) fn settings(self, place: &Place<'_>) -> Result<GroupSettings, ConfigError> {

@@ -73,13 +73,19 @@ impl Keeping {
         tokio::spawn(async move {
             let Asked { checkpoint, ledgers, left_overs: (left_overs, taken) } = asked;
             let instance = checkpoint.instance;
-            left_overs.are_passed_on(taken).await;
             let mut stored = Vec::new();
-            for (channel, height) in &ledgers {
-                // One that is removed meanwhile needs no blocks any more.
-                if channel.is_stored(*height).await {
-                    stored.push(Arc::clone(&channel.ledger));
+            let kept_elsewhere = async {
+                left_overs.are_passed_on(taken).await;
+                for (channel, height) in &ledgers {
+                    // One that is removed meanwhile needs no blocks any more.
+                    if channel.is_stored(*height).await {
+                        stored.push(Arc::clone(&channel.ledger));
+                    }
                 }
+            };
+            tokio::select! {
+                () = kept_elsewhere => {}
+                () = own.closed() => return,
             }
             let save = move || {
                 stored.iter().try_for_each(|ledger| ledger.sync())?;

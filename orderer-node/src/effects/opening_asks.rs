@@ -1,4 +1,4 @@
-//! When to ask the group for the opening of channels: at once for what is new, ever more rarely for what was asked for.
+//! When to ask the group for the opening of channels, or for the next level: at once for what is new, ever more rarely for what was asked for.
 //!
 //! An ask that was made is kept by the replicas until it is ordered. As long as no quorum is there each repeat would wait
 //! beside the first, with all that it says.

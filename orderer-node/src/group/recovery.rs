@@ -80,7 +80,7 @@ impl Recovery {
     /// because there are none.
     pub(super) async fn run(self) -> anyhow::Result<Restored> {
         let group = self.view.group();
-        let (checkpoints, opened) = CheckpointStore::open(disk(&self.dir.join("checkpoints"))?, group)?;
+        let (checkpoints, opened) = CheckpointStore::open(disk(&self.dir.join(super::CHECKPOINTS))?, group)?;
         for damaged in &opened.damaged {
             let (file, reason) = (&damaged.file, &damaged.reason);
             tracing::error!(file, reason, "a file of a checkpoint is damaged and is not used");

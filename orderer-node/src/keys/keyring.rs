@@ -31,7 +31,7 @@ use tokio::sync::watch;
 
 use super::frontend_door::{self, AdmitError, FrontendDoor};
 use super::frontends::Frontends;
-use super::{BindingReject, VoteBinding};
+use super::{BindingReject, Levels, VoteBinding};
 
 /// Whom one replica believes.
 pub struct NodeKeyring {
@@ -42,6 +42,7 @@ pub struct NodeKeyring {
     changing: Mutex<()>,
     door: FrontendDoor,
     frontends: Frontends,
+    levels: Levels,
     changes: watch::Sender<u64>,
 }
 
@@ -84,6 +85,7 @@ impl NodeKeyring {
         Self {
             group,
             votes: ArcSwap::from_pointee(vec![None; pins.len()]),
+            levels: Levels::new(group, pins.clone()),
             pins,
             changing: Mutex::new(()),
             door: FrontendDoor::new(group, authorities),
@@ -97,6 +99,11 @@ impl NodeKeyring {
     pub fn with_members(mut self, members: Arc<Directory>) -> Self {
         self.door.know_members(members);
         self
+    }
+
+    /// What the members have signed about levels.
+    pub(crate) const fn levels(&self) -> &Levels {
+        &self.levels
     }
 
     /// The ordering group it serves.

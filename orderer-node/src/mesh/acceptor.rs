@@ -1,6 +1,7 @@
 //! The link a peer has dialled: everything it says to this replica arrives here.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
 use frontend_shim::tls::Spki;
@@ -9,10 +10,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
+use super::frame::{FIRST_NOTICE, Hello, LEVEL_NOTICE, MESH_VERSION, MeshFrame, MeshFrameError};
 use super::limits::INTRODUCTION_PAUSE;
 use super::{Credit, MeshEvent, PeerState, Shared, dialer};
-use crate::keys::{AdmitError, BindError};
+use crate::keys::{AdmitError, BindError, LevelNotice};
 
 /// Why a Hello makes no link.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +26,8 @@ pub(super) enum GreetingReject {
     Version(u16),
     #[error("ordering group {0} is not served here")]
     Group(GroupId),
+    #[error("ordering group {0} has no channel here and has ended; it starts again for those who keep asking")]
+    Ended(GroupId),
     #[error("ordering group {0} is not served here: {1}")]
     Settings(GroupId, String),
     #[error("the group has no replica {0} to take links from")]
@@ -52,6 +55,10 @@ pub(super) fn judge(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), Gr
     if !peer.directory.is_client_key(hello.replica, key) {
         return Err(GreetingReject::Pin(hello.replica));
     }
+    if shared.stop.is_cancelled() {
+        shared.is_wanted.store(true, Ordering::Relaxed);
+        return Err(GreetingReject::Ended(shared.group));
+    }
     if peer.is_banned() {
         return Err(GreetingReject::Banned);
     }
@@ -70,6 +77,8 @@ where
     let Some(peer) = shared.peers.get(&from) else { return };
     let replaced = CancellationToken::new();
     peer.replace_inbound(replaced.clone());
+    // It may run another release now.
+    shared.keyring.levels().hear(from, None);
     peer.meter.on_inbound();
     peer.show_up();
     let end = tokio::select! {
@@ -126,6 +135,9 @@ where
 }
 
 async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Result<Next, LinkEnd> {
+    if frame.kind >= FIRST_NOTICE {
+        return on_notice(shared, peer, frame).await;
+    }
     let decoded = MeshFrame::decode(frame).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;
     match decoded {
         MeshFrame::Consensus { group, .. } | MeshFrame::Introduce { group, .. } if group != shared.group => {
@@ -158,6 +170,17 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
             Err(LinkEnd::Garbage("unexpected", "a frame that does not belong here".to_owned()))
         }
     }
+}
+
+/// Notices are rare, so a flood of them is slowed down.
+async fn on_notice(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
+    if frame.kind == LEVEL_NOTICE {
+        let notice =
+            LevelNotice::decode(frame.payload).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;
+        shared.keyring.levels().hear(peer.replica, Some(notice));
+    }
+    sleep(INTRODUCTION_PAUSE).await;
+    Ok(Next::Read)
 }
 
 /// What a peer tells and we do not take need not be its fault: our configurations may differ for a while, and a liar may

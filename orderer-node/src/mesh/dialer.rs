@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use frontend_shim::directory::DialError;
-use frontend_shim::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
-use frontend_shim::tls::ALPN_MESH;
+use frontend_shim::framing::{
+    COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, encode_frame,
+};
+use frontend_shim::tls::ALPN_MESH_2;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::frame::{Hello, MeshFrame, MeshFrameError};
+use super::frame::{Hello, LEVEL_NOTICE, MeshFrame, MeshFrameError};
 use super::gossip::Gossip;
 use super::limits::HELLO_TIME_MAX;
 use super::{MeshEvent, MeshLimits, PeerState, Shared};
@@ -44,6 +46,7 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
         () = stop.cancelled() => {}
     }
     peer.meter.on_disconnected();
+    forget_outdated(&peer);
 }
 
 /// Waits before the next attempt, and says how long to wait after it. A peer that shows up is dialled at once, and the
@@ -101,14 +104,18 @@ async fn dial(
     shared: &Shared,
     peer: &PeerState,
 ) -> Result<(FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>), LinkEnd> {
-    let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH).await?;
+    let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH_2).await?;
+    let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_MESH_2);
     let (near, far) = tokio::io::split(stream);
     let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
     let greeting = async {
         writer.write_frame(hello(shared)).await?;
         writer.flush().await?;
         let frame = reader.read_frame().await?.ok_or(LinkEnd::Closed)?;
-        on_answer(shared, peer, MeshFrame::decode(frame)?)
+        on_answer(shared, peer, MeshFrame::decode(frame)?)?;
+        let ours = shared.keyring.levels().of(shared.me).filter(|_| takes_notices);
+        let notices = ours.iter().map(|notice| encode_frame(LEVEL_NOTICE, &[&notice.encode()])).collect();
+        write_all(&mut writer, notices).await.map_err(LinkEnd::from)
     };
     timeout(HELLO_TIME_MAX, greeting).await.map_err(|_| LinkEnd::Silent)??;
     Ok((reader, writer))

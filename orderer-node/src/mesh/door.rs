@@ -207,6 +207,8 @@ impl Inner {
             GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
             GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
             GreetingReject::Binding(_) => &self.tally.bindings,
+            // Members do not end at the same moment.
+            GreetingReject::Ended(_) => return,
             GreetingReject::Banned => &self.tally.banned,
         };
         counter.fetch_add(1, Ordering::Relaxed);

@@ -1,4 +1,7 @@
-//! Frames of `ordering-mesh/1` and their bytes.
+//! Frames of the mesh and their bytes.
+//!
+//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and notices from the dialer. A notice of an unknown kind is passed over, and so are bytes behind
+//! the known fields of one: a later release may add both without asking.
 //!
 //! A Hello begins with the version, and that much stays true in every version, so that an incompatible one can be
 //! refused by name.
@@ -179,6 +182,9 @@ const INTRODUCE: u8 = 4;
 const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
+/// This kind and all above it are notices.
+pub(super) const FIRST_NOTICE: u8 = 128;
+pub(super) const LEVEL_NOTICE: u8 = FIRST_NOTICE;
 
 const REASON_BYTES_MAX: usize = 1024;
 

@@ -258,7 +258,8 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
     let (mut node, mut friend) = (world.start(0).await, world.start(2).await);
     node.connected([2]).await;
     friend.connected([0]).await;
-    let cases: [(&str, Bytes); 5] = [
+    let cases: [(&str, Bytes); 6] = [
+        ("malformed", encode_frame(frame::LEVEL_NOTICE, &[b"x"])),
         ("malformed", encode_frame(99, &[b"what?"])),
         ("malformed", encode_frame(3, &[b"shorter than a group id"])),
         ("framing", Bytes::from_static(&[0xff; 64])),
@@ -282,6 +283,17 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
     friend.mesh.send(ReplicaId(0), b"still here");
     assert_eq!(&node.message().await.1[..], b"still here");
     assert_eq!((friend.counters(0).links, node.counters(2).rejects.len()), (1, 0));
+}
+
+#[tokio::test]
+async fn a_notice_of_a_later_release_is_passed_over() {
+    let world = World::new(2).await;
+    let mut node = world.start(0).await;
+    let mut later = world.join_as(1, 0).await;
+    later.say_bytes(encode_frame(200, &[b"news"])).await;
+    later.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"good") }).await;
+    assert_eq!(&node.message().await.1[..], b"good");
+    assert!(node.counters(1).rejects.is_empty());
 }
 
 #[tokio::test]

@@ -223,6 +223,8 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Ordering.DecisionTime", Read),
     ("BFT.Ordering.CheckpointInterval", Read),
     ("BFT.Ordering.BatchRequestsMax", Read),
+    ("BFT.Ordering.Level", Read),
+    ("BFT.Ordering.RestTime", Read),
     ("BFT.Ordering.FaultModel", Read),
     ("BFT.Ordering.Delta", Read),
     ("BFT.Ordering.Heavy", Read),

@@ -13,8 +13,9 @@ use super::error::{OrdererYamlError, Origin};
 use super::notice::Notice;
 use super::settings::Settings;
 use crate::config::{
-    Authentication, CERTIFICATE_EXPIRY_WARNING, GrpcLimits, HttpListener, Keepalive, ListenAddress, LocalMspFiles,
-    MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling, check_limits, check_sockets,
+    Authentication, CERTIFICATE_EXPIRY_WARNING, GroupLife, GrpcLimits, HttpListener, Keepalive, ListenAddress,
+    LocalMspFiles, MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling, check_limits,
+    check_sockets,
 };
 use crate::journal::Durability;
 
@@ -56,6 +57,7 @@ pub(super) fn resolve(
         addresses: BTreeMap::new(),
         limits: limits(settings)?,
         group_settings: group_settings(settings)?,
+        group_life: group_life(settings)?,
         sockets,
         embedded_frontend,
         stage_times: settings.flag("BFT.StageTimes", true)?,
@@ -151,6 +153,15 @@ fn limits(settings: &Settings) -> Resolving<Limits> {
     }
     settings.consistent(check_limits(&limits))?;
     Ok(limits)
+}
+
+fn group_life(settings: &Settings) -> Resolving<GroupLife> {
+    let (level, rest_time) = ("BFT.Ordering.Level", "BFT.Ordering.RestTime");
+    let written = settings.duration(rest_time, GroupLife::default().rest_time)?;
+    Ok(GroupLife {
+        level: GroupLife::level(settings.number(level)?).map_err(|why| settings.wrong(level, why))?,
+        rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
+    })
 }
 
 fn group_settings(settings: &Settings) -> Resolving<GroupSettings> {

@@ -123,7 +123,7 @@ impl Destinations for ChannelDestinations {
         let looking = tokio::task::spawn_blocking(move || {
             let Some(last) = last_block_of(&ledger, group, &settings)? else { return Ok(envelopes) };
             let is_remembered = (ledger.height() - last).saturating_mul(per_block) <= ORDERED_DIGESTS_MAX as u64;
-            if is_remembered { Ok(envelopes) } else { without_ordered(&ledger, last, envelopes) }
+            without_ordered(&ledger, last, if is_remembered { 0 } else { ORDERED_DIGESTS_MAX }, envelopes)
         });
         // Once too often is better than not at all.
         match looking.await {
@@ -144,9 +144,9 @@ fn last_block_of(ledger: &Ledger, group: GroupId, settings: &GroupSettings) -> a
     Ok(all.windows(2).find_map(next))
 }
 
-/// Leaves out what was ordered shortly before the channel left its group with block `last`, or since. What is left over is ordered soon after a move,
+/// Leaves out what was ordered since the channel left its group with block `last`, or among so many envelopes before. What is left over is ordered soon after a move,
 /// so the first blocks behind it are most often all that is read.
-fn without_ordered(ledger: &Ledger, last: u64, mut envelopes: Vec<Bytes>) -> anyhow::Result<Vec<Bytes>> {
+fn without_ordered(ledger: &Ledger, last: u64, before: usize, mut envelopes: Vec<Bytes>) -> anyhow::Result<Vec<Bytes>> {
     let mut left: HashSet<Bytes> = envelopes.iter().cloned().collect();
     let mut look = |numbers: &mut dyn Iterator<Item = u64>, most: usize| -> anyhow::Result<()> {
         let mut seen = 0;
@@ -161,7 +161,7 @@ fn without_ordered(ledger: &Ledger, last: u64, mut envelopes: Vec<Bytes>) -> any
         Ok(())
     };
     look(&mut (last + 1..ledger.height()), PASSED_ON_WITHIN)?;
-    look(&mut (1..=last).rev(), ORDERED_DIGESTS_MAX)?;
+    look(&mut (1..=last).rev(), before)?;
     envelopes.retain(|envelope| left.contains(envelope));
     Ok(envelopes)
 }
@@ -184,6 +184,6 @@ mod tests {
         let ledger = world.ledger();
         (1..6).for_each(|number| world.append(&ledger, 0, vec![entry(number, 10), entry(10 + number, 10)]));
         let of = |numbers: &[u64]| numbers.iter().map(|number| entry(*number, 10)).collect::<Vec<_>>();
-        assert_eq!(without_ordered(&ledger, 3, of(&[5, 9, 1, 12, 5])).unwrap(), of(&[9]));
+        assert_eq!(without_ordered(&ledger, 3, ORDERED_DIGESTS_MAX, of(&[5, 9, 1, 12, 5])).unwrap(), of(&[9]));
     }
 }

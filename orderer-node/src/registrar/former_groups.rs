@@ -49,6 +49,13 @@ impl Inner {
         Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), judged: Mutex::default() })
     }
 
+    /// Has a channel that is joined here moved from this group? In doubt it has. Reads files.
+    pub(super) fn is_former(&self, group: GroupId) -> bool {
+        let name = hex::encode(group.0);
+        let joined: Vec<ChannelId> = self.entries().keys().cloned().collect();
+        joined.iter().any(|id| self.store.left(id).map_or(true, |notes| notes.iter().any(|note| note.contains(&name))))
+    }
+
     /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes files.
     pub(super) fn note_ended(&self, id: &ChannelId, ledger: &Ledger, group: GroupId) -> anyhow::Result<()> {
         let mut noted = self.store.left(id)?;

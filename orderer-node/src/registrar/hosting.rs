@@ -1,12 +1,14 @@
 //! The ordering groups that this process hosts: started when the first channel of one is joined, shared by all channels of
 //! the same consenters.
 
+mod ending;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
-use blockcutter::Verification;
+use blockcutter::{Level, Verification};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_shim::directory::Directory;
@@ -18,6 +20,7 @@ use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits, ReplicaId};
 use tokio::sync::oneshot;
 
+use self::ending::{OnCall, Origin};
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
 use super::kept_settings;
@@ -29,8 +32,8 @@ use crate::fault::{Fault, Faults};
 use crate::group::{self, GroupHandle, GroupSetup};
 use crate::joined::{JoinedChannel, JoinedChannels};
 use crate::journal::Durability;
-use crate::keys::{NodeKeyring, SigningIdentity, VoteBinding, VoteKey};
-use crate::left_over;
+use crate::keys::{LevelNotice, NodeKeyring, SigningIdentity, VoteBinding, VoteKey};
+use crate::left_over::{self, LeftOvers};
 use crate::mesh::{Mesh, MeshDoor, MeshHandle, MeshLimits, MeshSetup};
 use crate::sessions::SessionHost;
 use crate::work_pool::WorkPool;
@@ -74,8 +77,19 @@ pub struct HostingSetup {
 #[derive(Debug)]
 pub struct Hosting {
     setup: HostingSetup,
-    groups: Mutex<BTreeMap<GroupId, Arc<HostedGroup>>>,
+    /// The last one that this node consents to.
+    level: Level,
+    groups: Mutex<BTreeMap<GroupId, Running>>,
+    ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
     destinations: ChannelDestinations,
+}
+
+/// A group, with what it takes to end it.
+#[derive(Debug)]
+struct Running {
+    hosted: Arc<HostedGroup>,
+    origin: Origin,
+    left_overs: LeftOvers,
 }
 
 /// Channels that come to a group.
@@ -120,21 +134,21 @@ pub struct HostedGroup {
 }
 
 impl Hosting {
-    pub(super) fn new(setup: HostingSetup) -> Self {
+    pub(super) fn new(setup: HostingSetup, level: Level) -> Self {
         let destinations = ChannelDestinations::new(setup.settings.clone());
-        Self { setup, groups: Mutex::default(), destinations }
+        Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
     }
 
     /// The groups at work, in the order of their ids.
     #[must_use]
     pub fn list(&self) -> Vec<Arc<HostedGroup>> {
-        self.groups().values().cloned().collect()
+        self.groups().values().map(|running| Arc::clone(&running.hosted)).collect()
     }
 
     /// What sessions of frontends and readers of blocks are served by.
     #[must_use]
     pub fn session_hosts(&self) -> Vec<Arc<SessionHost>> {
-        self.groups().values().map(|hosted| Arc::clone(&hosted.group.sessions)).collect()
+        self.groups().values().map(|running| Arc::clone(&running.hosted.group.sessions)).collect()
     }
 
     /// Takes these channels of one group in, and starts the group if it does not run yet.
@@ -143,8 +157,7 @@ impl Hosting {
     /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one are in.
     pub(super) async fn attach(&self, joining: Joining) -> anyhow::Result<()> {
         let Joining { config, group: ordering, membership, channels, former, arrival } = joining;
-        let running = self.groups().get(&ordering.id()).cloned();
-        let hosted = match running {
+        let hosted = match self.find(ordering.id()) {
             Some(hosted) => {
                 for (id, channel) in channels.iter().chain(&former) {
                     hosted.join(id, channel).await?;
@@ -152,10 +165,13 @@ impl Hosting {
                 hosted
             }
             None => {
-                let joined = channels.iter().chain(&former).cloned().collect();
-                let hosted = Arc::new(self.start(&config, ordering, &membership, joined).await?);
-                self.groups().insert(hosted.id(), Arc::clone(&hosted));
-                hosted
+                let before = self.on_call(ordering.id());
+                let (joined, settled) =
+                    before.map(|origin| (origin.channels.list(), origin.settled)).unwrap_or_default();
+                let joined = Arc::unwrap_or_clone(joined).into_iter().chain(channels.iter().chain(&former).cloned());
+                let channels: JoinedChannels = joined.collect();
+                let directory = self.directory(&ordering, channels.clone());
+                self.start(Origin { config, group: ordering, membership, channels, directory, settled }).await?
             }
         };
         let Some(frontend) = &hosted.frontend else {
@@ -196,7 +212,7 @@ impl Hosting {
 
     /// The group, if it is at work.
     pub(super) fn find(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
-        self.groups().get(&group).cloned()
+        self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
 
     /// Where the folders of groups are.
@@ -225,7 +241,7 @@ impl Hosting {
         if let Some(router) = &self.setup.router {
             router.hold(channel.clone());
         }
-        let hosted = self.groups().get(&group).cloned();
+        let hosted = self.find(group);
         if let Some(frontend) = hosted.as_ref().and_then(|hosted| hosted.frontend.as_ref()) {
             frontend.remove_channel(channel);
         }
@@ -237,6 +253,7 @@ impl Hosting {
             router.remove(channel);
         }
         self.destinations.remove(channel);
+        self.ended().values().flatten().for_each(|on_call| on_call.origin.channels.remove(channel));
         for hosted in self.list() {
             if let Some(frontend) = &hosted.frontend {
                 frontend.remove_channel(channel);
@@ -245,14 +262,15 @@ impl Hosting {
         }
     }
 
-    async fn start(
-        &self,
-        config: &ChannelConfig,
-        ordering: OrderingGroup,
-        Membership { me, pinned }: &Membership,
-        channels: JoinedChannels,
-    ) -> anyhow::Result<HostedGroup> {
-        let (setup, me, id, view) = (&self.setup, *me, ordering.id(), ordering.view().clone());
+    fn directory(&self, group: &OrderingGroup, joined: JoinedChannels) -> Arc<Directory> {
+        let in_force = move || joined.list().values().map(|channel| channel.served.config()).collect();
+        Arc::new(Directory::following(group, self.setup.addresses.clone(), in_force))
+    }
+
+    async fn start(&self, origin: Origin) -> anyhow::Result<Arc<HostedGroup>> {
+        let Origin { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
+            origin.clone();
+        let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
         let is_successor = ordering.moves() > 0;
         if view.f() == 0 {
             tracing::warn!(replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
@@ -261,37 +279,32 @@ impl Hosting {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
         kept_settings::keep(&setup.dir, &ordering)?;
-        let vote_key = Arc::new(VoteKey::derive(pinned));
-        let joined = channels.clone();
-        let in_force = move || joined.list().values().map(|channel| channel.served.config()).collect();
-        let directory = Arc::new(Directory::following(&ordering, setup.addresses.clone(), in_force));
-        let keyring = Arc::new(keyring(config, &ordering).with_members(Arc::clone(&directory)));
+        let vote_key = Arc::new(VoteKey::derive(&pinned));
+        let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
+        keyring.levels().hear(me, Some(LevelNotice::sign(id, me, self.level, &pinned)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.terms(),
             me,
             identity: setup.mesh_identity.clone(),
-            binding: VoteBinding::sign(id, me, &vote_key, pinned),
+            binding: VoteBinding::sign(id, me, &vote_key, &pinned),
             peers: view.replicas().filter(|replica| *replica != me).collect(),
             directory: Arc::clone(&directory),
             keyring: Arc::clone(&keyring),
             limits: MeshLimits::default(),
         })?;
-        setup.mesh_door.open(&mesh);
-        let name = hex::encode(id.0);
-        let dir = setup.dir.join(&name);
-        let (left_overs, queue) = left_over::left_overs();
+        let (dir, journal_dir) = self.folders(id);
+        let (mut left_overs, queue) = left_over::left_overs();
+        left_overs.settled = settled;
         let kept = DirDisk::open(dir.join(LEFT_OVER)).context("cannot use the folder of what channels left over")?;
         let kept = Arc::new(left_over::Kept::open(Arc::new(kept), left_over::KEPT_AFTER)?);
         tokio::spawn(left_over::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&kept)));
+        setup.mesh_door.open(&mesh);
         let group = group::start(GroupSetup {
             me,
             group: Arc::new(ordering.clone()),
             limits: limits_of(&setup.limits, ordering.settings()),
-            journal_dir: setup
-                .journal_dir
-                .as_ref()
-                .map_or_else(|| dir.join("journal"), |journals| journals.join(&name)),
+            journal_dir,
             dir,
             durability: setup.durability,
             verification: setup.verification,
@@ -305,24 +318,39 @@ impl Hosting {
             verify: setup.verify.clone(),
             hear: setup.hear.clone(),
             sign: setup.sign.clone(),
-            left_overs,
+            left_overs: left_overs.clone(),
             faults: setup.faults.clone(),
         });
-        let group = group.await.inspect_err(|_| setup.mesh_door.close(id))?;
+        let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
         // What a channel leaves over in its old group is passed on by a frontend of the new one.
         let frontend = if self.collects() || is_successor {
             let host = Arc::clone(&group.sessions);
             let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
-            Some(started.context("embedded frontend")?)
+            Some(started.inspect_err(|_| self.undo_start(&mesh)).context("embedded frontend")?)
         } else {
             None
         };
-        Ok(HostedGroup { me, mesh, group, frontend, left_over: kept })
+        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, left_over: kept });
+        self.ended().remove(&id);
+        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, left_overs });
+        Ok(hosted)
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<HostedGroup>>> {
+    /// The folder of a group, and that of its journal.
+    fn folders(&self, group: GroupId) -> (PathBuf, PathBuf) {
+        let name = hex::encode(group.0);
+        let dir = self.setup.dir.join(&name);
+        let journal = self.setup.journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
+        (dir, journal)
+    }
+
+    fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<OnCall>>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Running>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -54,7 +54,11 @@ impl Inner {
             tracing::warn!(channel = %id, "{flaw}");
         }
         let served = match served {
-            Some(served) => served,
+            Some(served) => {
+                // A member that learnt of the move from a tombstone has not been told its configuration.
+                served.install_config(Arc::new(config.clone()));
+                served
+            }
             None => self.channels.add(config.clone(), Arc::clone(&ledger))?,
         };
         let style = signature_style(&config, &group, membership.me);

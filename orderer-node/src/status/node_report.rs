@@ -18,7 +18,7 @@ use crate::registrar::HostedGroup;
 /// What a node tells about itself at one moment.
 #[derive(Clone, Debug)]
 pub struct NodeReport {
-    /// Version, channels and what the client side counts.
+    /// Version, channels and what the client side counts; and the sections that only the status tells.
     pub client_side: StatusReport,
     /// What clients do, by channel.
     pub traffic: Vec<TrafficSnapshot>,
@@ -103,7 +103,7 @@ impl NodeReport {
 }
 
 /// A section that cannot be written as JSON is left out: a report must not fail for one part of it.
-fn section(sections: &mut BTreeMap<String, serde_json::Value>, name: &str, value: &impl Serialize) {
+pub(super) fn section(sections: &mut BTreeMap<String, serde_json::Value>, name: &str, value: &impl Serialize) {
     if let Ok(value) = serde_json::to_value(value) {
         sections.insert(name.to_owned(), value);
     }

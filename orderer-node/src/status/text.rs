@@ -8,7 +8,7 @@ use frontend_shim::status::StatusReport;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{LeftOverReport, OrderingReport};
+use super::{LeftOverReport, LevelReport, OrderingReport};
 use crate::operations::{CertificateEnd, Component, DiskSpace};
 
 /// What of the section `block_catch_up` is shown.
@@ -34,8 +34,12 @@ pub fn text(report: &StatusReport) -> String {
     }
     show_surroundings(&mut out, report);
     show_channels(&mut out, report);
+    let levels = section::<LevelReport>(report, "levels");
     for ordering in section::<OrderingReport>(report, "ordering") {
         show_group(&mut out, &ordering);
+        if let Some(level) = levels.iter().find(|level| level.group == ordering.group) {
+            line(&mut out, format_args!("  {level}"));
+        }
     }
     for missing in section::<Missing>(report, "block_catch_up").iter().flat_map(|missing| &missing.channels) {
         line(
@@ -43,8 +47,10 @@ pub fn text(report: &StatusReport) -> String {
             format_args!("channel {}: blocks {} to {} are being fetched", missing.channel, missing.from, missing.to),
         );
     }
+    let ended = section::<String>(report, "ended_groups");
     for group in section::<String>(report, "resting_groups") {
-        line(&mut out, format_args!("group {group} rests: it orders no channel of this node any more"));
+        let state = if ended.contains(&group) { "has ended" } else { "rests" };
+        line(&mut out, format_args!("group {group} {state}: it orders no channel of this node any more"));
     }
     for waiting in section::<LeftOverReport>(report, "left_over") {
         let LeftOverReport { group, channel, commands } = waiting;

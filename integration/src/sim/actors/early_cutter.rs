@@ -93,6 +93,6 @@ fn channel_of(request: &Sealed<Request>) -> Option<ChannelId> {
         | Command::CutAfterTimeout { channel, .. }
         | Command::OpenChannel { channel, .. }
         | Command::TakeUpChannel { channel, .. } => Some(channel),
-        Command::HandOver { .. } => None,
+        Command::HandOver { .. } | Command::RaiseLevel { .. } => None,
     })
 }

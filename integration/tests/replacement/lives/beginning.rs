@@ -11,9 +11,11 @@ use integration::standalone::StandaloneFrontend;
 use super::plan::{Beginning, Oddity, Plan, With};
 use super::{Life, SHORT_LOG};
 use crate::door::Manner;
+use crate::levels::LEVEL;
 use crate::lies::LIES;
 use crate::misleading::Misleading;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
+use crate::rest::{REST_TIME, SHORT_REST};
 use crate::takeover;
 
 impl Life {
@@ -120,6 +122,12 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
     orderers.set(4..=4, "ORDERER_BFT_ORDERING_BATCHREQUESTSMAX", "1");
     if plan.has_short_log {
         orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", &SHORT_LOG.to_string());
+    }
+    if plan.is_raised {
+        orderers.set(1..=4, LEVEL, &blockcutter::Level::HIGHEST.to_string());
+    }
+    if plan.has_short_rest {
+        orderers.set(1..=4, REST_TIME, &format!("{SHORT_REST:?}"));
     }
     match plan.oddity {
         Oddity::None => {}

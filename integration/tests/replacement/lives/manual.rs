@@ -9,12 +9,17 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use bytes::Bytes;
 use channel_tool::arguments::Arguments;
 use clap::Parser as _;
+use fabric_proto::common::Status;
+use futures::FutureExt as _;
+use futures::future::join_all;
 use integration::binary::workspace;
-use integration::client::broadcast;
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
+use orderer_node::client::{BroadcastClient, Connection, EnvelopeFactory};
+use tokio::time::timeout;
 
 use super::Life;
 use crate::admin::{delete, get};
@@ -68,11 +73,16 @@ impl Life {
     async fn send_update(&mut self, at: u16, file: &str) {
         let (user, msp_id) = self.orderers.keys.user();
         channel(&["channel", "update", "wrap", "--msp-dir", user.to_str().unwrap(), "--msp-id", msp_id, file]);
-        let crowd = self.clients(6, Duration::ZERO);
+        let (endpoint, user) = (self.orderers.endpoint(at), &self.orderers.user);
         // It is refused as long as one of the new consenters is out of reach.
-        let is_taken = async || Ok(broadcast(&self.orderers.endpoint(at), [fs::read(file)?.into()]).await.is_ok());
+        let is_taken = async || {
+            let Ok(connection) = endpoint.connect().await else { return Ok(false) };
+            let (administrator, update) = (BroadcastClient::open(&connection), fs::read(file)?);
+            let (is_taken, taken) = amid_envelopes(is_taken(&administrator, update.into()), &connection, user).await;
+            self.sent.extend(taken);
+            Ok(is_taken)
+        };
         wait_until("the update is taken", is_taken).await.unwrap();
-        self.sent.extend(crowd.stop().await);
     }
 
     /// The node's environment, and what the manual asks its reader to set.
@@ -93,6 +103,27 @@ impl Life {
         variables.extend(asked.map(|(name, value)| (name.to_owned(), value)));
         variables
     }
+}
+
+/// Sends envelopes ever more slowly while an update is under way, and some right behind its acknowledgement. Gives those that were taken.
+async fn amid_envelopes(
+    update: impl Future<Output = bool>,
+    at: &Connection,
+    user: &EnvelopeFactory,
+) -> (bool, Vec<Bytes>) {
+    let (client, update) = (BroadcastClient::open(at), update.shared());
+    let send = async |turn: u64| {
+        let envelope = user.transaction_of_size(10);
+        let is_refused = timeout(Duration::from_millis(turn * turn), update.clone()).await == Ok(false);
+        (!is_refused && is_taken(&client, envelope.clone()).await).then_some(envelope)
+    };
+    let taken = join_all((1..=AROUND_AN_UPDATE).map(send)).await;
+    (update.await, taken.into_iter().flatten().collect())
+}
+
+async fn is_taken(client: &BroadcastClient, envelope: Bytes) -> bool {
+    let Ok(pending) = client.submit(envelope).await else { return false };
+    pending.answer().await.is_ok_and(|answer| answer.status == Status::Success)
 }
 
 /// Asks until the answer is a success and holds every word that the remark quotes.
@@ -119,6 +150,8 @@ fn shell(command: &str, variables: &BTreeMap<String, String>) -> String {
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
+
+const AROUND_AN_UPDATE: u64 = 15;
 
 /// What stands for the ways to the node's two endpoints, and to another orderer.
 const ADMIN: &str = "ADMIN";

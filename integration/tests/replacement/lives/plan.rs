@@ -14,6 +14,10 @@ pub struct Plan {
     pub has_short_log: bool,
     /// Is more ordered in the end than a group remembers?
     pub is_long: bool,
+    /// Do all nodes consent to the highest level?
+    pub is_raised: bool,
+    /// Do groups without channels end within the life?
+    pub has_short_rest: bool,
     /// Each with the node that it concerns.
     pub steps: Vec<(Step, u16)>,
 }
@@ -113,7 +117,9 @@ impl Plan {
             steps.push((Step::Move, order[0]));
         }
         let has_bystander = number % 5 == 2 && !has_frontend;
-        Self { order, oddity, beginning, has_bystander, has_short_log: !is_long && number % 3 != 2, is_long, steps }
+        let has_short_log = !is_long && number % 3 != 2;
+        let (is_raised, has_short_rest) = (number % 13 > 5, number % 11 > 5);
+        Self { order, oddity, beginning, has_bystander, has_short_log, is_long, is_raised, has_short_rest, steps }
     }
 
     pub const fn is_taken_over(&self) -> bool {

@@ -259,7 +259,7 @@ impl World {
             sign: WorkPool::start("sign", 1, 16).unwrap(),
             verify: WorkPool::start("verify", 1, 16).unwrap(),
             judge,
-            inbox: mpsc::channel(1).0,
+            inbox: idle_replica(),
             table: Arc::new(SessionTable::default()),
         })
     }
@@ -391,3 +391,10 @@ fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: &str) -> String {
 const MSP_ID: &str = "OrdererMSP";
 pub(super) const ENTRY_BYTES: usize = 4000;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Takes what it is sent, and does nothing. Sessions end when their replica does.
+fn idle_replica() -> mpsc::Sender<mod_smart::Event> {
+    let (inbox, mut events) = mpsc::channel(1);
+    std::thread::spawn(move || while events.blocking_recv().is_some() {});
+    inbox
+}

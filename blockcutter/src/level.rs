@@ -1,0 +1,77 @@
+//! Levels: which rules a group computes its state by.
+//!
+//! Members of different releases must compute the same state, so a new rule waits for an ordered command that raises the level. That command
+//! carries a signed consent of every member. Whoever has it can verify it, so all correct members judge it alike; and no faulty member can make one
+//! before every member has run a release that understands it. A consent cannot be taken back.
+//!
+//! | level | rules | snapshot format |
+//! |---|---|---|
+//! | 1 | those of the first release | 2 |
+//! | 2 | a group forgets channels that have moved, and no count of past channels or asks refuses a new one | 3 |
+
+use bytes::Bytes;
+use fabric_channel::PublicKey;
+use mod_smart::{GroupId, ReplicaId};
+
+/// A set of rules. It only ever rises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u16);
+
+impl Level {
+    /// What every group begins with.
+    pub const FIRST: Self = Self(1);
+    /// From here on a group forgets what is past.
+    pub const FORGETTING: Self = Self(2);
+    /// The last one that this release can execute.
+    pub const HIGHEST: Self = Self::FORGETTING;
+
+    /// What a member signs with its pinned key to consent to this level.
+    #[must_use]
+    pub fn consent(self, group: GroupId, member: ReplicaId) -> Vec<u8> {
+        [CONSENT_DOMAIN, &group.0, &member.0.to_be_bytes(), &self.0.to_be_bytes()].concat()
+    }
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl std::fmt::Display for Level {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The members of a group, by the keys that the channel configurations name.
+#[derive(Clone, Debug)]
+pub struct Members {
+    group: GroupId,
+    pins: Vec<PublicKey>,
+}
+
+impl Members {
+    /// With their pinned keys in the order of the view.
+    #[must_use]
+    pub const fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
+        Self { group, pins }
+    }
+
+    /// Is this the member's consent to the level?
+    #[must_use]
+    pub fn consents(&self, member: ReplicaId, level: Level, signature: &[u8]) -> bool {
+        let pin = self.pins.get(member.index());
+        pin.is_some_and(|pin| pin.verify(&level.consent(self.group, member), signature).is_ok())
+    }
+
+    /// Are these the consents of all, in their order?
+    #[must_use]
+    pub fn all_consent(&self, level: Level, signatures: &[Bytes]) -> bool {
+        let is_given = |(member, signature): (u16, &Bytes)| self.consents(ReplicaId(member), level, signature);
+        signatures.len() == self.pins.len() && (0..).zip(signatures).all(is_given)
+    }
+}
+
+/// Pinned keys sign protobuf messages too, and none of those begins with a zero.
+const CONSENT_DOMAIN: &[u8] = b"\0consent to a level 1\0";

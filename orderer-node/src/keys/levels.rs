@@ -1,0 +1,153 @@
+//! What the members of a group have said about levels ([`blockcutter::level`]): which they can execute, and to which their operators consent.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use blockcutter::level::Members;
+use blockcutter::limits::CONSENT_BYTES_MAX;
+use blockcutter::{Command, Level};
+use bytes::Bytes;
+use fabric_channel::PublicKey;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{GroupId, ReplicaId};
+
+use super::SigningKey;
+
+/// What one member says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LevelNotice {
+    /// The last level that its release can execute.
+    pub(crate) highest: Level,
+    /// One for each level from the second on, as far as its operator goes.
+    consents: Vec<Bytes>,
+}
+
+impl LevelNotice {
+    pub(crate) fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Self {
+        let consents = raised_up_to(consented).map(|level| pinned.sign(&level.consent(group, me)).into()).collect();
+        Self { highest: Level::HIGHEST, consents }
+    }
+
+    /// The last level that it consents to.
+    pub(crate) fn consented(&self) -> Level {
+        raised_up_to(self.highest).take(self.consents.len()).last().unwrap_or(Level::FIRST)
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.u16(self.highest.0);
+        writer.count(self.consents.len());
+        self.consents.iter().for_each(|consent| writer.bytes(consent));
+        writer.finish()
+    }
+
+    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are passed over. Keeps nothing of the frame's memory.
+    pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        let (highest, count) = (Level(reader.u16()?), reader.u32()? as usize);
+        let read = |_| match reader.bytes()? {
+            consent if consent.len() > CONSENT_BYTES_MAX => Err(CodecError::Count(consent.len() as u64)),
+            consent => Ok(Bytes::copy_from_slice(&consent)),
+        };
+        let consents = raised_up_to(highest.min(Level::HIGHEST)).take(count).map(read).collect::<Result<_, _>>()?;
+        Ok(Self { highest, consents })
+    }
+}
+
+/// The last word of each member. None of one that was never linked, or runs the first release.
+#[derive(Debug)]
+pub(crate) struct Levels {
+    members: Members,
+    notices: Mutex<Vec<Option<LevelNotice>>>,
+}
+
+impl Levels {
+    pub(super) fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
+        Self { notices: Mutex::new(vec![None; pins.len()]), members: Members::new(group, pins) }
+    }
+
+    pub(crate) const fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// Notes what a member says, without the consents that it has not signed.
+    pub(crate) fn hear(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
+        if let Some(LevelNotice { highest, consents }) = &mut notice {
+            let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
+            consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
+        }
+        if let Some(known) = self.notices().get_mut(member.index()) {
+            *known = notice;
+        }
+    }
+
+    pub(crate) fn of(&self, member: ReplicaId) -> Option<LevelNotice> {
+        self.notices().get(member.index())?.clone()
+    }
+
+    /// The command that raises a group of this level by one, if all consent.
+    pub(crate) fn raise(&self, from: Level) -> Option<Command> {
+        let at = usize::from(from.0 - Level::FIRST.0);
+        let consent = |notice: &Option<LevelNotice>| notice.as_ref()?.consents.get(at).cloned();
+        let consents = self.notices().iter().map(consent).collect::<Option<_>>()?;
+        Some(Command::RaiseLevel { level: Level(from.0 + 1), consents })
+    }
+
+    fn notices(&self) -> MutexGuard<'_, Vec<Option<LevelNotice>>> {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The levels that a group is raised to on its way to this one.
+fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
+    (Level::FIRST.0 + 1..=last.0).map(Level)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use blockcutter::{CommandReject, Rules, Verification, command};
+    use mod_smart::Client;
+
+    use super::*;
+    use crate::keys::test_authority::pinned;
+
+    const GROUP: GroupId = GroupId([7; 32]);
+
+    #[test]
+    fn a_level_is_asked_for_and_taken_only_with_the_consent_of_every_member() {
+        let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
+        let levels = Levels::new(GROUP, pins);
+        let hear = |member, group, level, key: u16| {
+            let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]);
+            levels.hear(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
+            levels.raise(Level::FIRST)
+        };
+        (0..3).for_each(|member| assert_eq!(hear(member, GROUP, 2, member), None));
+        assert_eq!([hear(3, GROUP, 1, 3), hear(3, GROUP, 2, 0), hear(3, GroupId([8; 32]), 2, 3)], [None, None, None]);
+        let Some(Command::RaiseLevel { level, consents }) = hear(3, GROUP, 2, 3) else { panic!("all consent") };
+        assert_eq!(levels.raise(level), None);
+
+        let judge = |level, of: &[usize]| {
+            let consents = of.iter().map(|member| consents[*member].clone()).collect();
+            let body = command::encode(&[Command::RaiseLevel { level, consents }]);
+            Rules::default().judge(
+                &body,
+                Client::Replica(ReplicaId(0)),
+                Some(levels.members()),
+                Verification::Frontends,
+            )
+        };
+        assert_eq!(judge(level, &[0, 1, 2, 3]), Ok(()));
+        for (level, of) in [(level, &[0, 1, 2][..]), (level, &[0, 1, 2, 2]), (level, &[]), (Level(3), &[0, 1, 2, 3])] {
+            assert_eq!(judge(level, of), Err(CommandReject::Consents.into()));
+        }
+    }
+
+    #[test]
+    fn a_notice_of_a_later_release_is_read_as_far_as_it_is_known() {
+        let later = LevelNotice { highest: Level(9), ..LevelNotice::sign(GROUP, ReplicaId(0), Level(5), &pinned().0) };
+        let read = LevelNotice::decode([&later.encode()[..], b"more"].concat().into()).unwrap();
+        assert_eq!((read.highest, read.consented()), (Level(9), Level::HIGHEST));
+        assert!((0..20).all(|length| LevelNotice::decode(later.encode().slice(..length)).is_err()));
+    }
+}
