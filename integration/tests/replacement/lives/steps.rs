@@ -1,5 +1,6 @@
 //! What each step of a life does, as far as the group can bear it at that moment.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
@@ -54,6 +55,21 @@ impl Life {
             Step::DeleteGroups => self.delete_groups().await,
         }
         self.all_are_well().await;
+        if step == Step::Move {
+            self.left_overs_are_ordered().await;
+        }
+    }
+
+    /// Before the next restart, which would pass them on once more and so hide that they were lost.
+    async fn left_overs_are_ordered(&mut self) {
+        let at = self.another(0);
+        let are_ordered = async || {
+            let blocks = self.orderers.blocks(at).await.unwrap_or_default();
+            let entries = blocks.iter().flat_map(|block| Block::decode(&block[..]).unwrap().entries().to_vec());
+            let ordered: BTreeSet<Bytes> = entries.collect();
+            Ok(self.sent.iter().all(|envelope| ordered.contains(envelope)))
+        };
+        wait_until("what was acknowledged around the move is ordered", are_ordered).await.unwrap();
     }
 
     /// The node at which a step is taken that was planned for this one. None if it would be one fault too many.
