@@ -147,17 +147,22 @@ impl Rules {
         Self { verifier: BlockVerifier::new(&config), config }
     }
 
-    /// Peers pass over signatures that count for nothing, so a source can add some. Members would hold them against whoever hands them on.
     fn keep_good_signatures(&self, block: &mut Block) {
         let (Some(header), Some(metadata)) = (&block.header, &mut block.metadata) else { return };
-        let Ok(Metadata { value, mut signatures }) = parse_signatures_slot(metadata) else { return };
-        let (der, mut signers) = (header.der(), Vec::new());
-        signatures.retain(|signature| {
-            let signer = self.verifier.verify_signature(&der, &value, signature).ok();
-            signer.filter(|signer| !signers.contains(signer)).map(|signer| signers.push(signer)).is_some()
-        });
+        let Ok(slot0) = parse_signatures_slot(metadata) else { return };
+        let Metadata { value, signatures } = good_signatures(&self.verifier, header, slot0);
         metadata.metadata[0] = signatures_slot(value, signatures);
     }
+}
+
+/// Peers pass over signatures that count for nothing, so a source can add some. Members would hold them against whoever hands them on.
+pub(crate) fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
+    let (der, mut signers) = (header.der(), Vec::new());
+    slot0.signatures.retain(|signature| {
+        let signer = verifier.verify_signature(&der, &slot0.value, signature).ok();
+        signer.filter(|signer| !signers.contains(signer)).map(|signer| signers.push(signer)).is_some()
+    });
+    slot0
 }
 
 /// What the signatures of a block may take, with all else in its metadata: whoever gives a block can add to that, until the ledger has no room for

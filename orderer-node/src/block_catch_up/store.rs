@@ -22,7 +22,7 @@ use super::opinions::Opinions;
 use super::section::Expected;
 use crate::fault::Fault;
 use crate::signer::{BlockSigner, SignatureStyle};
-use crate::verified_chain::VerifiedChain;
+use crate::verified_chain::{VerifiedChain, good_signatures};
 
 /// Puts fetched blocks into the ledger of one channel.
 pub(super) struct BlockStore {
@@ -250,7 +250,7 @@ impl Rules {
             if verifier.verify_signatures(header, &metadata).is_err() {
                 return Ok(Signatures::Unknown);
             }
-            let slot0 = decode()?;
+            let slot0 = good_signatures(verifier, header, decode()?);
             // Orderers before 1.4.1 signed no value.
             if slot0.value.is_empty() {
                 return Ok(Signatures::Complete(slot0));

@@ -462,6 +462,18 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_others_made_is_stored_without_the_signatures_that_a_source_has_added() {
+    let world = World::new();
+    let (truth, ledger) = (world.ledger(), world.ledger());
+    world.grow(&truth, 4, 4);
+    let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::OneSignatureMore)]);
+    assert!(node.catch_up.start(&channel(), &ledger, style(0), (3, truth.tip().unwrap())).unwrap());
+    node.has_all(4).await;
+    let slot0 = |ledger| parse_signatures_slot(&Block::decode(encoded(ledger, 2)).unwrap().metadata.unwrap()).unwrap();
+    assert_eq!(slot0(&ledger), slot0(&truth));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a_peer_would_take_it() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());

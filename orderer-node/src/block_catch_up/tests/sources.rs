@@ -36,6 +36,8 @@ pub(super) enum Manners {
     OtherChain,
     /// Right blocks with a signature that nobody made.
     OtherSignature,
+    /// Right blocks with their certificates, and a worthless signature behind these.
+    OneSignatureMore,
     /// Welcomes and says no more.
     Silent,
     /// One block, and no more for a long time.
@@ -172,6 +174,13 @@ fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> Told {
             let last = bytes.len() - 40;
             bytes[last] ^= 1;
             given.signatures = Bytes::from(bytes);
+        }
+        Manners::OneSignatureMore => {
+            let mut slot0 = fabric_proto::common::Metadata::decode(given.signatures).unwrap();
+            let mut more = slot0.signatures[0].clone();
+            more.signature = vec![7; 1_000].into();
+            slot0.signatures.push(more);
+            given.signatures = slot0.encode_to_vec().into();
         }
         Manners::OutOfOrder => given.number += 1,
         _ => {}
