@@ -11,6 +11,8 @@ use crate::orderers::Orderers;
 /// What the participation API answers.
 pub struct Answer {
     pub status: u16,
+    /// The status line and the headers.
+    pub head: String,
     body: Vec<u8>,
 }
 
@@ -47,7 +49,7 @@ async fn ask(port: u16, head: &str, body: &[u8]) -> Answer {
     stream.read_to_end(&mut received).await.unwrap();
     let end = received.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
     let status = std::str::from_utf8(&received[9..12]).unwrap().parse().unwrap();
-    Answer { status, body: received[end + 4..].to_vec() }
+    Answer { status, head: String::from_utf8_lossy(&received[..end]).into_owned(), body: received[end + 4..].to_vec() }
 }
 
 /// Fabric's tool.

@@ -24,6 +24,7 @@ mod osnadmin;
 mod real_peer;
 mod real_succession;
 mod release;
+mod released;
 mod renewal;
 mod rest;
 mod rights;

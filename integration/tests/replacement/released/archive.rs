@@ -1,0 +1,138 @@
+//! The folder of a network of the first release, and today's nodes on a copy of it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use fabric_proto::ChannelId;
+use integration::binary;
+use integration::crypto_folder::CryptoFolder;
+use integration::network::temporary_folder;
+use integration::ports::free_ports;
+use integration::process::{Process, tail};
+use orderer_node::client::{Endpoint, EnvelopeFactory};
+use serde_json::Value;
+use tempfile::TempDir;
+use toml::{Table, toml};
+
+/// What is known of a stored network.
+pub struct Archive {
+    pub name: &'static str,
+    pub nodes: u16,
+    /// Of node 1, in the channels' configurations.
+    pub port: u16,
+    /// Each with the number of its newest block.
+    pub channels: &'static [(&'static str, u64)],
+    /// The instance of the newest checkpoint.
+    pub checkpoint: u64,
+    /// The last instance in the journals.
+    pub delivered: u64,
+}
+
+impl Archive {
+    pub fn decompress(&self) -> Vec<u8> {
+        let (packed, mut tar) = (fs::read(super::file(&format!("{}.tar.xz", self.name))).unwrap(), Vec::new());
+        lzma_rs::xz_decompress(&mut &packed[..], &mut tar).unwrap();
+        tar
+    }
+}
+
+/// A copy that runs.
+pub struct Network {
+    pub archive: &'static Archive,
+    pub processes: Vec<Process>,
+    /// Where node 1 listens now: other tests may have the ports of the archive.
+    port: u16,
+    folder: TempDir,
+}
+
+impl Network {
+    /// Without a level, the nodes' files say nothing about one, as the first release wrote them.
+    pub fn start(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Self {
+        let (program, folder) = (binary::orderer_node().unwrap(), temporary_folder().unwrap());
+        tar::Archive::new(tar).unpack(folder.path()).unwrap();
+        let mut network = Self { archive, processes: Vec::new(), port: free_ports(archive.nodes).unwrap(), folder };
+        assert_is_valid(&network.keys().tls_authority());
+        for id in network.ids() {
+            let (config, log) = (network.configure(id, level), network.file(&format!("{id}.log")));
+            let name = format!("{} at level {}, node {id}", archive.name, level.unwrap_or(1));
+            let mut command = Command::new(&program);
+            command.env_clear().args(["node", "--config"]).arg(config);
+            network.processes.push(Process::start(&name, &mut command, &log).unwrap());
+        }
+        network
+    }
+
+    fn configure(&self, id: u16, level: Option<u16>) -> PathBuf {
+        let file = self.file(&format!("nodes/o{id}/node.toml"));
+        let written = fs::read_to_string(&file).unwrap().replace("@DATA@", self.folder.path().to_str().unwrap());
+        let mut config: Table = written.parse().unwrap();
+        let moved = |id| {
+            let (before, now) = (address(self.archive.port, id), address(self.port, id));
+            toml! {
+                name = before
+                address = now
+            }
+        };
+        config["listen_address"] = address(self.port, id).into();
+        config.insert("node".to_owned(), self.ids().map(moved).collect::<Vec<_>>().into());
+        if let Some(level) = level {
+            config["ordering"].as_table_mut().unwrap().insert("level".to_owned(), i64::from(level).into());
+        }
+        fs::write(&file, config.to_string()).unwrap();
+        file
+    }
+
+    pub fn ids(&self) -> std::ops::RangeInclusive<u16> {
+        1..=self.archive.nodes
+    }
+
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(self.archive.name).join(name)
+    }
+
+    pub fn endpoint(&self, id: u16) -> Endpoint {
+        Endpoint::tls(&address(self.port, id), &self.keys().tls_authority(), None).unwrap()
+    }
+
+    pub fn user(&self, channel: &str) -> EnvelopeFactory {
+        let (msp, msp_id) = self.keys().user();
+        EnvelopeFactory::load(ChannelId::new(channel).unwrap(), &msp, msp_id).unwrap()
+    }
+
+    /// Does every node answer with a status of which this is true?
+    pub async fn all_say(&self, is_so: impl Fn(&Value) -> bool) -> bool {
+        for id in self.ids() {
+            let status = frontend_shim::status::fetch(&self.file(&format!("nodes/o{id}/status.sock"))).await;
+            if !status.is_ok_and(|status| is_so(&serde_json::to_value(status).unwrap())) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn keys(&self) -> CryptoFolder {
+        CryptoFolder::at(&self.file("crypto"))
+    }
+}
+
+impl Drop for Network {
+    /// The logs go with the folder.
+    fn drop(&mut self) {
+        for process in &self.processes {
+            println!("{}:\n{}", process.name(), tail(&process.log(), 10));
+        }
+    }
+}
+
+fn address(first_port: u16, id: u16) -> String {
+    format!("127.0.0.1:{}", first_port + id - 1)
+}
+
+/// All certificates of an archive have the dates of this one.
+fn assert_is_valid(certificate: &Path) {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(&fs::read(certificate).unwrap()).unwrap();
+    let validity = pem.parse_x509().unwrap().validity().clone();
+    let (from, to) = (validity.not_before, validity.not_after);
+    assert!(validity.is_valid(), "the archive's certificates need a clock between {from} and {to}");
+}

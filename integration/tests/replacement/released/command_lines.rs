@@ -1,0 +1,62 @@
+//! Every command, argument, flag and named value that `--help` of the first release lists.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use clap::Parser as _;
+use integration::binary;
+
+use super::{assert_nothing_is_gone, sections, text};
+
+#[test]
+fn every_command_and_flag_stands() {
+    let mut gone = Vec::new();
+    for (command, released) in sections(&text("help.txt")) {
+        let (released, today) = (offers(released), offers(&help(command)));
+        assert!(released.contains("--help"), "the help of {command} is not understood");
+        gone.extend(released.difference(&today).map(|offer| format!("{command} {offer}")));
+    }
+    assert_nothing_is_gone(&gone);
+}
+
+fn help(command: &str) -> String {
+    let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
+    let program = match words[0] {
+        // Cargo does not build this one for the test. Its `main` parses with this type.
+        "channel" => return channel_tool::arguments::Arguments::try_parse_from(words).unwrap_err().to_string(),
+        "frontend-shim" => binary::frontend_shim().unwrap(),
+        "orderer" => binary::orderer().unwrap(),
+        "orderer-node" => binary::orderer_node().unwrap(),
+        "bench" => env!("CARGO_BIN_EXE_bench").into(),
+        "campaign" => env!("CARGO_BIN_EXE_campaign").into(),
+        "geo" => env!("CARGO_BIN_EXE_geo").into(),
+        "loadgen" => env!("CARGO_BIN_EXE_loadgen").into(),
+        "mutants" => env!("CARGO_BIN_EXE_mutants").into(),
+        "sim" => env!("CARGO_BIN_EXE_sim").into(),
+        "wan" => env!("CARGO_BIN_EXE_wan").into(),
+        other => panic!("there is no program {other}"),
+    };
+    String::from_utf8(Command::new(program).args(&words[1..]).env("NO_COLOR", "1").output().unwrap().stdout).unwrap()
+}
+
+/// What a help text lets one type, as `dev`, `--quick`, `--out <>`, `-o, --out <>` or `--payload <> real`.
+/// Descriptions, and what a flag's value is called, are free to change.
+fn offers(help: &str) -> BTreeSet<String> {
+    let (mut offers, mut entry) = (BTreeSet::new(), String::new());
+    for line in help.lines() {
+        let content = line.trim_start();
+        // Clap indents an entry by two columns, and by six where a flag has no short form.
+        if !content.is_empty() && matches!(line.len() - content.len(), 2 | 6) {
+            let head = content.split("  ").next().unwrap();
+            entry = head.split_once(" <").map_or_else(|| head.to_owned(), |(flag, _)| format!("{flag} <>"));
+            if let Some((_, long)) = entry.split_once(", ") {
+                offers.insert(entry.clone());
+                entry = long.to_owned();
+            }
+            offers.insert(entry.clone());
+        } else if let Some(value) = content.strip_prefix("- ") {
+            offers.insert(format!("{entry} {}", value.split(':').next().unwrap()));
+        }
+    }
+    offers
+}
