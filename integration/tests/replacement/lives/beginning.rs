@@ -89,7 +89,8 @@ impl Life {
         self.orderers.start_again(id).await;
         self.join_bystander(id).await;
         let (at, since) = (self.another(id), Instant::now());
-        let height = self.height(at).await;
+        // What it has brought along may be as long as the others' chain, and says nothing.
+        let height = self.height(at).await.max(self.height(id).await + 1);
         let may_have_more = percent.iter().all(|other| *other <= percent[usize::from(id) - 1]);
         let mut is_otherwise = false;
         let is_settled = async || {
