@@ -34,7 +34,11 @@ fn nothing_that_the_rules_of_the_channel_forbid_is_smuggled_into_it() {
 }
 
 /// Worlds that once failed, for as long as a seed still draws them. Each is one bug, said beside it.
-const ONCE_FAILED: [(u64, &str); 8] = [
+const ONCE_FAILED: [(u64, &str); 9] = [
+    (
+        47_556,
+        "two checkpoints that could not become stable took the place of the one that the rest of the quorum needed",
+    ),
     (
         7_008_745,
         "replicas that only crash: a frontend took a block on the word of a node that had cut it while it recovered, and \

@@ -40,7 +40,7 @@ pub const REPAIRS_MAX: u32 = 16;
 /// Checkpoint votes that are kept of each replica: its newest.
 pub const CHECKPOINT_VOTES_MAX: usize = 4;
 
-/// States of this replica that are kept to be given away: the newest.
+/// States of this replica that are kept to be given away: the newest, besides the newest stable one.
 pub const CHECKPOINTS_KEPT_MAX: usize = 2;
 
 /// Sessions a client can have open at once. One more ends the oldest.

@@ -35,7 +35,7 @@ pub struct Restored {
     pub sessions: Bytes,
     /// The manifest of the state.
     pub manifest: Manifest,
-    /// The newest certificate that was kept, of this state or of another one.
+    /// The certificate of the newest state that has one: this state, or an older one.
     pub stable: Option<StableCheckpoint>,
     /// Older states that are kept too. The newest need not be stable: then one of these is what can be given to whoever is far
     /// behind.
@@ -47,6 +47,8 @@ pub struct Restored {
 pub struct Recovered {
     replica: Replica,
     log: Log,
+    /// The checkpoint whose certificate the shell has.
+    kept_stable: Option<InstanceId>,
     /// A checkpoint was due after this instance, and its mark was not read yet.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
@@ -113,6 +115,7 @@ impl Recovered {
             }
         }
         Ok(Self {
+            kept_stable: replica.base_checkpoint().map(StableCheckpoint::instance),
             replica,
             log: Log::default(),
             unmarked: None,
@@ -232,6 +235,10 @@ impl Recovered {
         if let Some(instance) = self.unmarked {
             replica.mark(instance, actions);
         }
+        replica.checkpoints.forget_old();
+        // The crash may have come between the record of a certificate and its file.
+        let unkept = replica.base_checkpoint().filter(|base| Some(base.instance()) > self.kept_stable);
+        actions.extend(unkept.cloned().map(Action::KeepStable));
         replica.repeat_checkpoint_vote(actions);
         // The crash may have come between a proposal's record and that of the vote for it.
         self.replica.open_next(Time(0), actions);

@@ -77,7 +77,7 @@ pub enum Action {
         /// The replicated part of the core, for [`crate::Recovered`].
         sessions: bytes::Bytes,
     },
-    /// This checkpoint is stable: keep the certificate beside the state, for whoever asks for it.
+    /// This checkpoint is stable: keep the certificate beside the state, and both until a newer state has its certificate.
     KeepStable(StableCheckpoint),
     /// Nothing in the journal before the [`Record::Mark`] of this instance is needed any more. Recovery starts from a
     /// later checkpoint that is durable.

@@ -2,7 +2,8 @@
 //!
 //! A checkpoint is one file with the state, and beside it, as soon as a quorum has signed that state, one with the
 //! certificate. The newest state that verifies is the one that counts. The newest two are kept, because the newest may
-//! turn out to be damaged when it is needed, and a joiner may be reading the older one.
+//! turn out to be damaged when it is needed, and a joiner may be reading the older one. So is the newest stable state,
+//! however old: the journal was cut for it, and the group may need a joiner before a newer one can become stable.
 //!
 //! # What a loss of power leaves behind
 //!
@@ -124,7 +125,7 @@ pub struct Found {
     pub manifest: Manifest,
     /// Where it comes from.
     pub origin: Origin,
-    /// Its certificate if it is known to be stable, else the newest that is known.
+    /// The certificate of the newest stable state that is kept, else the newest that is known.
     pub stable: Option<StableCheckpoint>,
     /// Older states that verify.
     pub older: Vec<(InstanceId, Manifest)>,
@@ -165,13 +166,14 @@ impl CheckpointStore {
         }
         if let Some(newest) = &mut opened.newest {
             let kept = store.kept();
+            newest.stable = kept.base().or(kept.certificates.values().next_back()).cloned();
             let older = kept.states.range(..newest.checkpoint.instance);
             newest.older = older.map(|(instance, state)| (*instance, (*state.manifest).clone())).collect();
         }
         Ok((store, opened))
     }
 
-    /// Makes a state of our own durable, then forgets all but the newest [`KEPT`] good ones. Gives its manifest.
+    /// Makes a state of our own durable, then forgets those that are needed no more. Gives its manifest.
     ///
     /// # Errors
     /// The disk fails: then the older checkpoints still count, or this one does already. Or it is too large.
@@ -306,14 +308,12 @@ impl CheckpointStore {
         if certificate.is_some_and(|stable| stable.digest() != manifest.digest()) {
             return Err(Defect::NotTheQuorums.into());
         }
-        let newest = kept.certificates.last_key_value().map(|(_, stable)| stable);
-        let stable = certificate.or(newest).cloned();
         drop(kept);
         let length = bytes.len() as u64;
         let (sessions, application) = split_state(bytes)?;
         let state = StateFile { file, bytes: length, manifest: Arc::new(manifest.clone()) };
         let checkpoint = Checkpoint { instance, sessions, application };
-        Ok((state, Found { checkpoint, manifest, origin, stable, older: Vec::new() }))
+        Ok((state, Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }))
     }
 
     fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
@@ -349,11 +349,22 @@ impl CheckpointStore {
 }
 
 impl Kept {
-    /// Keeps the newest states, and of the certificates those of kept states and the newest.
+    /// The certificate of the newest state that is a quorum's.
+    fn base(&self) -> Option<&StableCheckpoint> {
+        self.states.iter().rev().find_map(|(instance, state)| {
+            self.certificates.get(instance).filter(|stable| stable.digest() == state.manifest.digest())
+        })
+    }
+
+    /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
     fn forget_old(&mut self) {
-        while self.states.len() > KEPT {
-            self.states.pop_first();
-        }
+        let base = self.base().map(StableCheckpoint::instance);
+        let mut newer = self.states.len();
+        self.states.retain(|instance, _| {
+            newer -= 1;
+            let may_become_stable = Some(*instance) > base && newer < UNSTABLE_KEPT;
+            newer < KEPT || may_become_stable || Some(*instance) == base
+        });
         let newest = self.certificates.last_key_value().map(|(instance, _)| *instance);
         let states = &self.states;
         self.certificates.retain(|instance, _| states.contains_key(instance) || newest == Some(*instance));
@@ -372,8 +383,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How many good states are kept: as many as the protocol gives away.
+/// How many of the newest good states are always kept: as many as the protocol gives away.
 pub const KEPT: usize = CHECKPOINTS_KEPT_MAX;
+
+/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its way here.
+const UNSTABLE_KEPT: usize = KEPT + 2;
 
 /// Most bytes of a state: what a manifest can describe.
 pub const BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64;

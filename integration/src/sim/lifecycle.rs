@@ -224,6 +224,7 @@ impl World {
             own_requests: OwnRequests::new(self.nodes[place].me, session),
             allowances: BTreeMap::new(),
             is_saving: false,
+            has_truncated: false,
         };
         self.nodes[place].process = Some(Box::new(process));
     }

@@ -74,6 +74,7 @@ pub(super) struct Process {
     /// What others may still be given of the decision log.
     pub allowances: BTreeMap<ReplicaId, Allowance>,
     pub is_saving: bool,
+    pub has_truncated: bool,
 }
 
 /// Records, and what must not happen before they are durable.

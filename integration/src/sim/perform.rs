@@ -170,7 +170,8 @@ impl World {
             Action::TakeCheckpoint { instance, sessions } => self.take_checkpoint(place, instance, sessions),
             Action::KeepStable(stable) => self.keep_stable(place, &stable),
             Action::Truncate(instance) => {
-                let Some(process) = &self.nodes[place].process else { return };
+                let Some(process) = &mut self.nodes[place].process else { return };
+                process.has_truncated = true;
                 if let Err(error) = process.journal.truncator().truncate(instance) {
                     self.trace.say(self.now, || format!("{place} cannot truncate its journal: {error}"));
                     self.end(place, End::Killed);

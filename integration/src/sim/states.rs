@@ -57,11 +57,24 @@ impl World {
                 self.counts.checkpoints += 1;
                 self.observe_state(place, me, &manifest, instance);
                 self.hear(place, Event::CheckpointTaken { instance, manifest });
+                self.check_base(place);
             }
             Err(error) => {
                 self.trace.say(self.now, || format!("{place} cannot save a checkpoint: {error}"));
                 self.end(place, End::Killed);
             }
+        }
+    }
+
+    /// Who has cut its journal has a state to give in its place. A group stalls for the lack of it only once in many thousand worlds.
+    fn check_base(&mut self, place: Place) {
+        let Some(process) = self.nodes[place].process.as_ref().filter(|process| process.has_truncated) else { return };
+        let is_kept = |base: &StableCheckpoint| {
+            process.store.instances().contains(&base.instance())
+                || process.store.stable_instance() > Some(base.instance())
+        };
+        if self.is_believed(place) && !process.replica.base_checkpoint().is_some_and(is_kept) {
+            self.fail("liveness", format!("{place} has cut its journal and has no stable state to give"));
         }
     }
 

@@ -4,7 +4,8 @@
 //! written again behind its mark: the regency, votes of open instances, and every body that waits since before the mark
 //! before. So recovery from a checkpoint needs nothing before the mark preceding it, and the bodies of every decision
 //! after a mark stand after the mark before. When a checkpoint is stable and ours is the same, the journal is cut two marks
-//! before it: one interval of decisions stays, for replicas that are a little behind.
+//! before it: one interval of decisions stays, for replicas that are a little behind. That checkpoint is the *base*: it stands in
+//! for what was cut, so it is kept until a newer one is stable and ours, however many are taken meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +24,10 @@ use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 pub(crate) struct Checkpoints {
     /// The newest stable one.
     stable: Option<StableCheckpoint>,
-    /// Digests of the newest stable ones, for what comes late.
-    agreed: BTreeMap<InstanceId, Digest>,
+    /// The newest stable ones, for what comes late.
+    agreed: BTreeMap<InstanceId, StableCheckpoint>,
+    /// The newest one that is stable and ours.
+    base: Option<(StableCheckpoint, Manifest)>,
     /// Manifests of our own newest ones.
     taken: BTreeMap<InstanceId, Manifest>,
     /// What this replica voted for last.
@@ -60,26 +63,58 @@ impl Checkpoints {
         self.log_start
     }
 
-    /// The newest stable checkpoint, if its state is one of ours, for whoever needs it.
+    /// The newest stable checkpoint whose state is one of ours, for whoever needs it.
     pub(crate) fn to_give(&self) -> Option<(&StableCheckpoint, &Manifest)> {
-        let stable = self.stable.as_ref()?;
-        let manifest = self.taken.get(&stable.instance()).filter(|manifest| manifest.digest() == stable.digest())?;
-        Some((stable, manifest))
+        self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
     }
 
     /// Do we keep this chunk?
     pub(crate) fn has_chunk(&self, instance: InstanceId, index: u32) -> bool {
-        self.taken.get(&instance).is_some_and(|manifest| (index as usize) < manifest.chunks())
+        let base = self.to_give().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
+        base.or(self.taken.get(&instance)).is_some_and(|manifest| (index as usize) < manifest.chunks())
     }
 
     /// Takes a checkpoint of ours from the disk.
     pub(crate) fn restore(&mut self, instance: InstanceId, manifest: Manifest) {
-        keep_newest(&mut self.taken, instance, manifest, CHECKPOINTS_KEPT_MAX);
+        self.taken.insert(instance, manifest);
+        self.rebase(instance);
+    }
+
+    /// Takes a checkpoint that has just become durable.
+    fn take(&mut self, instance: InstanceId, manifest: Manifest) {
+        self.taken.insert(instance, manifest);
+        self.forget_old();
+        self.rebase(instance);
+    }
+
+    /// Takes a state of others, which stands in for all decisions up to it.
+    pub(crate) fn install(&mut self, stable: StableCheckpoint, manifest: Manifest) {
+        self.base = Some((stable.clone(), manifest.clone()));
+        self.begin_log(stable.instance());
+        self.take(stable.instance(), manifest);
+        self.learn(stable);
+    }
+
+    /// Only the newest states may still become the base: the shell does not keep older ones for long.
+    pub(crate) fn forget_old(&mut self) {
+        while self.taken.len() > CHECKPOINTS_KEPT_MAX {
+            self.taken.pop_first();
+        }
+    }
+
+    fn rebase(&mut self, instance: InstanceId) {
+        if let (Some(stable), Some(manifest)) = (self.agreed.get(&instance), self.taken.get(&instance))
+            && stable.digest() == manifest.digest()
+            && self.base.as_ref().is_none_or(|(base, _)| base.instance() < instance)
+        {
+            self.base = Some((stable.clone(), manifest.clone()));
+        }
     }
 
     /// Takes a certificate from the disk, or from a transfer. Says whether it was news.
     pub(crate) fn learn(&mut self, stable: StableCheckpoint) -> bool {
-        keep_newest(&mut self.agreed, stable.instance(), stable.digest(), CHECKPOINT_VOTES_MAX);
+        keep_newest(&mut self.agreed, stable.instance(), stable.clone(), CHECKPOINT_VOTES_MAX);
+        self.rebase(stable.instance());
         let is_newer = stable.instance() > self.stable_instance();
         if is_newer {
             self.stable = Some(stable);
@@ -147,6 +182,12 @@ impl Checkpoints {
 }
 
 impl Replica {
+    /// The checkpoint that this replica gives to whoever is further behind than its log reaches.
+    #[must_use]
+    pub fn base_checkpoint(&self) -> Option<&StableCheckpoint> {
+        self.checkpoints.to_give().map(|(stable, _)| stable)
+    }
+
     /// Takes a checkpoint when the interval is full. Called after each delivery.
     pub(super) fn checkpoint_if_due(&mut self, actions: &mut Vec<Action>) {
         if self.is_checkpoint_due() {
@@ -189,7 +230,7 @@ impl Replica {
     /// The shell has kept our state: the others learn its digest, once.
     pub(super) fn on_checkpoint_taken(&mut self, instance: InstanceId, manifest: Manifest, actions: &mut Vec<Action>) {
         let digest = manifest.digest();
-        self.checkpoints.restore(instance, manifest);
+        self.checkpoints.take(instance, manifest);
         match self.checkpoints.said.get(&instance) {
             Some(earlier) if *earlier != digest => report(self.me, MisbehaviourKind::Diverged, actions),
             None if !self.is_silent() => {
@@ -233,7 +274,7 @@ impl Replica {
             Heard::New => {}
         }
         if let Some(agreed) = self.checkpoints.agreed.get(&instance) {
-            if *agreed != digest && signed.voter != self.me {
+            if agreed.digest() != digest && signed.voter != self.me {
                 report(signed.voter, MisbehaviourKind::Diverged, actions);
             }
         } else if instance > self.checkpoints.stable_instance()
@@ -247,7 +288,6 @@ impl Replica {
     fn become_stable(&mut self, stable: StableCheckpoint, actions: &mut Vec<Action>) {
         let (instance, digest) = (stable.instance(), stable.digest());
         actions.push(Action::Persist(Record::Stable(stable.clone())));
-        actions.push(Action::KeepStable(stable.clone()));
         self.checkpoints.learn(stable);
         for signed in self.checkpoints.votes_for(instance).filter(|signed| signed.vote.digest != digest) {
             if signed.voter != self.me {
@@ -261,7 +301,8 @@ impl Replica {
     fn compare_state(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         let agreed = self.checkpoints.agreed.get(&instance);
         let (Some(agreed), Some(manifest)) = (agreed, self.checkpoints.taken.get(&instance)) else { return };
-        if manifest.digest() != *agreed {
+        actions.push(Action::KeepStable(agreed.clone()));
+        if manifest.digest() != agreed.digest() {
             return report(self.me, MisbehaviourKind::Diverged, actions);
         }
         if let Some(mark) = self.checkpoints.cut(instance) {

@@ -174,9 +174,7 @@ impl Replica {
         self.instances = self.instances.split_off(&instance.next());
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);
-        self.checkpoints.restore(instance, manifest);
-        self.checkpoints.learn(checkpoint);
-        self.checkpoints.begin_log(instance);
+        self.checkpoints.install(checkpoint, manifest);
         self.patience.progressed(now, instance);
         self.catch_up_anew(now, actions);
         self.adopt_proofs();

@@ -220,7 +220,8 @@ fn a_replica_whose_shell_skips_checkpoints_recovers_from_an_older_one() {
     let before = stable(&world, 1);
     load(&mut world, 61..=120);
     world.run(SECOND);
-    assert!(stable(&world, 1) > before, "the others agree without it");
+    assert!(stable(&world, 0) > before, "the others agree without it");
+    assert_eq!(stable(&world, 1), before, "it keeps the state that its journal was cut for");
     world.crash(1);
     world.restart(1);
     world.nodes[1].skips_checkpoints = false;

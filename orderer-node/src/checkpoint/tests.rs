@@ -78,20 +78,22 @@ fn beside(instance: u64, found: Found) -> Found {
 
 #[test]
 fn the_newest_two_are_kept_and_the_newest_is_read() {
-    let disk = saved(&[150, 300, 450, 600]);
-    let opened = Opened { newest: Some(beside(450, found(&checkpoint(600), None))), damaged: Vec::new() };
+    let (disk, stable) = (saved(&[150, 300, 450, 600]), certificate(&checkpoint(600)));
+    open(&disk).0.keep_stable(&stable).unwrap();
+    let opened =
+        Opened { newest: Some(beside(450, found(&checkpoint(600), Some(stable.clone())))), damaged: Vec::new() };
     let (store, again) = open(&disk);
     assert_eq!(again, opened);
     let crashed = disk.duplicate();
     crashed.crash();
     assert_eq!(open(&crashed).1, opened);
     assert_eq!(store.instances(), [InstanceId(450), InstanceId(600)]);
-    assert_eq!(disk.list().unwrap(), [state_name(450), state_name(600)]);
+    assert_eq!(disk.list().unwrap(), [state_name(450), state_name(600), certificate_name(600)]);
     store.save(&checkpoint(600)).unwrap();
     assert_eq!(store.instances(), [InstanceId(450), InstanceId(600)], "saved again");
     let empty = Checkpoint { instance: InstanceId(601), sessions: Bytes::new(), application: Bytes::new() };
     store.save(&empty).unwrap();
-    assert_eq!(open(&disk).1.newest, Some(beside(600, found(&empty, None))));
+    assert_eq!(open(&disk).1.newest, Some(beside(600, found(&empty, Some(stable)))));
 }
 
 #[test]
@@ -111,10 +113,21 @@ fn a_certificate_stands_beside_its_state_whichever_comes_first() {
     store.save(&checkpoint(450)).unwrap();
     assert_eq!(open(&disk).1.newest, Some(beside(300, found(&checkpoint(450), Some(early)))));
     (4..10).for_each(|k| store.save(&checkpoint(k * 150)).map(|_| ()).unwrap());
-    let names = [state_name(1200), state_name(1350), certificate_name(450)];
-    assert_eq!(disk.list().unwrap(), names, "of the certificates the newest, and those of kept states");
     store.keep_stable(&certificate(&checkpoint(1350))).unwrap();
     assert_eq!(disk.list().unwrap(), [state_name(1200), state_name(1350), certificate_name(1350)]);
+}
+
+#[test]
+fn the_stable_state_stays_however_many_follow_that_are_not() {
+    let (disk, stable) = (saved(&[1, 2, 3, 4]), certificate(&checkpoint(2)));
+    let (store, _) = open(&disk);
+    store.keep_stable(&stable).unwrap();
+    (5..=10).for_each(|instance| drop(store.save(&checkpoint(instance)).unwrap()));
+    store.keep_stable(&certificate(&checkpoint(11))).unwrap();
+    disk.crash();
+    let (store, opened) = open(&disk);
+    assert_eq!(store.instances(), [2, 7, 8, 9, 10].map(InstanceId));
+    assert_eq!(opened.newest.unwrap().stable, Some(stable));
 }
 
 #[test]
@@ -184,7 +197,7 @@ fn a_saving_that_is_interrupted_leaves_the_old_one_or_the_new_one() {
                 new += 1
             }
             store.save(&checkpoint(600)).unwrap();
-            assert_eq!(disk.list().unwrap().len(), KEPT, "nothing is left behind");
+            assert_eq!(disk.list().unwrap().len(), store.instances().len(), "nothing is left behind");
         }
     }
     assert!(old > 0 && new > 0, "{old} {new}");
@@ -227,8 +240,9 @@ fn any_damage_of_the_newest_is_named_and_the_one_before_counts() {
     store.save(&checkpoint(200)).unwrap();
     assert!(disk.content(&file).is_some(), "a damaged one is not removed for older ones");
     store.save(&checkpoint(300)).unwrap();
-    assert_eq!(open(&disk).1, Opened { newest: Some(beside(200, found(&checkpoint(300), None))), damaged: Vec::new() });
-    assert_eq!(store.instances(), [InstanceId(200), InstanceId(300)]);
+    let opened = open(&disk).1;
+    assert_eq!((opened.newest.unwrap().checkpoint, opened.damaged), (checkpoint(300), Vec::new()));
+    assert_eq!(store.instances(), [150, 200, 300].map(InstanceId));
 }
 
 #[test]

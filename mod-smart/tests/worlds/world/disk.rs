@@ -34,9 +34,11 @@ impl Checkpoint {
 impl Checkpoints {
     pub fn save(&mut self, checkpoint: Checkpoint) {
         self.kept.insert(checkpoint.instance, checkpoint);
-        while self.kept.len() > 2 {
-            self.kept.pop_first();
-        }
+        let (stable, mut newer) = (self.stable.as_ref().map(StableCheckpoint::instance), self.kept.len());
+        self.kept.retain(|instance, _| {
+            newer -= 1;
+            newer < 2 || Some(*instance) >= stable
+        });
     }
 
     pub fn newest(&self) -> Option<&Checkpoint> {
