@@ -62,10 +62,14 @@ async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_gro
     orderers.change(1, &["consenter", "remove", "--id", "3"]).await;
     orderers.wait_for_relation(3, "follower", "active").await;
     sent.extend(orderers.order(2, 20).await);
+    // The old group may have acknowledged these, and must not be deleted before it has passed them on.
+    orderers.check_chain_at(&[1, 2, 4], &sent).await;
     for id in [1, 2, 3] {
         orderers.delete_group(id, &first).await;
     }
     sent.extend(orderers.order(1, 5).await);
+    // Three consenters tolerate no fault: what is acknowledged may be on the lost disk alone.
+    orderers.check_chain_at(&[1, 2, 4], &sent).await;
     orderers.restore(4).await;
     sent.extend(orderers.order(4, 5).await);
     orderers.check_chain_at(&[1, 2, 4], &sent).await;

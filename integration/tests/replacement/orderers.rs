@@ -522,7 +522,13 @@ impl Orderers {
                     break self.verified(&blocks);
                 }
                 let log = self.processes[&id].log();
-                assert!(since.elapsed() < PATIENCE, "orderer {id}: envelopes are missing\n{}", tail(&log, 20));
+                let missing: Vec<_> =
+                    (0..sent.len()).filter(|at| !found.contains(&key_of(&sent[*at]))).take(50).collect();
+                assert!(
+                    since.elapsed() < PATIENCE,
+                    "orderer {id}: envelopes {missing:?} are missing\n{}",
+                    tail(&log, 20)
+                );
                 tokio::time::sleep(POLL).await;
             };
             let common = first.as_ref().map_or(0, |first| first.len().min(chain.len()));
