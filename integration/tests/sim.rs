@@ -95,4 +95,5 @@ fn a_hundred_worlds_hold_every_property_and_come_to_rest() {
     };
     let summary = run(&campaign);
     summary.check_averages().unwrap();
+    assert!(summary.counts.worlds["level raised"] >= campaign.seeds / 10, "{:?}", summary.counts.worlds);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use blockcutter::{Ahead, Configurations, CutBlock, CutTimers, Ordering, Output};
+use blockcutter::{Ahead, CutBlock, CutTimers, Level, Ordering, Output, Rules, SkipReason};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -59,9 +59,13 @@ impl Application {
         padded.into()
     }
 
-    /// The configurations in force.
-    pub fn configurations(&self) -> Configurations {
-        self.ordering.configurations()
+    /// What bodies are judged by.
+    pub fn rules(&self) -> Rules {
+        self.ordering.rules()
+    }
+
+    pub const fn level(&self) -> Level {
+        self.ordering.level()
     }
 
     /// The configuration of the channel.
@@ -94,6 +98,9 @@ impl Application {
                 Output::Block(block) => new.extend(self.store(block)?),
                 Output::CutOpened { channel, number, timeout } => self.timers.open(now, channel, number, timeout),
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
+                Output::Skipped { reason: SkipReason::Malformed(error), .. } => {
+                    panic!("a body was ordered that would stop every node: {error}")
+                }
                 // The channel of a world keeps its consenters.
                 Output::Opened { .. }
                 | Output::TakenUp { .. }

@@ -125,8 +125,13 @@ impl Counts {
             ("order of leaders", view.replicas().any(|one| view.leader(Regency(one.0.into())) != one)),
         ];
         for (what, _) in is_special.into_iter().filter(|(_, is_so)| *is_so) {
-            *self.worlds.entry(what).or_default() += 1;
+            self.feature(what);
         }
+    }
+
+    /// Once in a world.
+    pub(super) fn feature(&mut self, what: &'static str) {
+        *self.worlds.entry(what).or_default() += 1;
     }
 
     pub(super) fn trick(&mut self, kind: &'static str) {

@@ -96,6 +96,7 @@ impl World {
                         // All may have ended in the middle of it, on a disk that was full.
                         self.note_ordered(&decision);
                     }
+                    self.check_level(place, application.level(), &decision);
                     let cut = application.deliver(&decision, self.now);
                     // The power failed between a decision and its block: others may hear of it from this node first.
                     for block in cut.map_err(|diverged| format!("block {} is another one", diverged.0))? {

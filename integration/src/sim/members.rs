@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use anyhow::Context as _;
 use bytes::Bytes;
 use fabric_channel::config_transaction::{EnvelopeSigner, SignError};
+use fabric_channel::{Certificate, PublicKey};
 use fabric_proto::canonical;
 use fabric_proto::common::{ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
 use p256::ecdsa::signature::Signer as _;
@@ -38,6 +39,10 @@ impl Member {
     /// An orderer: may write, and stands for whoever wraps an update.
     pub fn orderer() -> anyhow::Result<Self> {
         Self::new("OrdererMSP", ORDERER.0, ORDERER.1)
+    }
+
+    pub fn orderer_key() -> anyhow::Result<PublicKey> {
+        Ok(Certificate::from_pem(ORDERER.0)?.public_key().clone())
     }
 
     /// Who may change the orderer's part of the configuration.

@@ -45,6 +45,7 @@ mod states;
 pub mod trace;
 mod traffic;
 mod updates;
+mod upgrade;
 mod world;
 mod young_losses;
 

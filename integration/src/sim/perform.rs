@@ -212,6 +212,12 @@ impl World {
 
     fn deliver(&mut self, place: Place, decision: &Decision) {
         let me = self.nodes[place].me;
+        if let Some(process) = &self.nodes[place].process {
+            self.check_level(place, process.application.level(), decision);
+        }
+        if self.stops_for_level(place, decision.instance) {
+            return;
+        }
         if self.is_believed(place) {
             self.counts.on_delivered(decision);
             self.note_ordered(decision);

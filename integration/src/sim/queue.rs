@@ -44,6 +44,8 @@ pub(super) enum Happening {
     Administer,
     /// The lead is given away.
     HandOver,
+    /// The next step of an upgrade.
+    Upgrade,
     ClientLies,
     Fault,
     /// In a young group somebody's words are held back, and then its disk is lost.

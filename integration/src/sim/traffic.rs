@@ -70,8 +70,8 @@ impl World {
             return *known;
         }
         let (body, client) = (&request.value().body, request.value().id.client);
-        let configurations = process.application.configurations();
-        let permitted = blockcutter::judge(body, client, &configurations, Verification::Full).is_ok();
+        let members = self.upgrade.as_ref().map(|upgrade| &upgrade.members);
+        let permitted = process.application.rules().judge(body, client, members, Verification::Full).is_ok();
         self.verdicts.insert(of_body, permitted);
         permitted
     }

@@ -21,6 +21,7 @@ use super::node::Node;
 use super::plan::{Options, Plan};
 use super::queue::{Happening, Life, Place, Queue, SharedBlock};
 use super::trace::Trace;
+use super::upgrade::Upgrade;
 use super::{Outcome, genesis};
 
 /// Everything there is.
@@ -34,6 +35,7 @@ pub(super) struct World {
     pub frontends: Vec<Frontend>,
     pub liar_client: Option<LiarClient>,
     pub nemesis: Nemesis,
+    pub upgrade: Option<Upgrade>,
     pub coalition: Voters,
     pub phase: Phase,
     /// The blocks that correct replicas have cut, for nodes that lack them.
@@ -76,7 +78,9 @@ impl World {
     pub fn new(options: &Options) -> anyhow::Result<Self> {
         let mut random = Rng::with_seed(options.seed ^ 0x00b1_7e5a_dd1e_5eed);
         let plan = Plan::of(options, &mut random)?;
-        Self::of(plan, random, options.lines)
+        let mut world = Self::of(plan, random, options.lines)?;
+        world.plan_upgrade(options.seed)?;
+        Ok(world)
     }
 
     /// A planned world. What the plan leaves to chance comes from `random`.
@@ -129,6 +133,7 @@ impl World {
             genesis: first_block,
             outstanding: BTreeMap::new(),
             goal: None,
+            upgrade: None,
             load: (0, 0),
             violation: None,
         };
@@ -238,6 +243,7 @@ impl World {
             Happening::FrontendWake(frontend) => self.frontend_wake(frontend),
             Happening::Administer => self.administer(),
             Happening::HandOver => self.hand_over(),
+            Happening::Upgrade => self.upgrade_next(),
             Happening::ClientLies => self.client_lies(),
             Happening::Fault => self.strike(),
             Happening::YoungLoss(victim) => self.lose_young(victim),
