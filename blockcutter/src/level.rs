@@ -7,11 +7,11 @@
 //! | level | rules | snapshot format |
 //! |---|---|---|
 //! | 1 | those of the first release | 2 |
-//! | 2 | a group forgets channels that have moved, and no count of past channels or asks refuses a new one | 3 |
+//! | 2 | a group forgets channels that have moved, and no count of past channels or asks refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 
 use bytes::Bytes;
 use fabric_channel::PublicKey;
-use mod_smart::{GroupId, ReplicaId};
+use mod_smart::{GroupId, ReplicaId, View};
 
 /// A set of rules. It only ever rises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +24,12 @@ impl Level {
     pub const FORGETTING: Self = Self(2);
     /// The last one that this release can execute.
     pub const HIGHEST: Self = Self::FORGETTING;
+
+    /// The highest known level that so many members name, or exceed, that one of them is correct.
+    pub fn vouched(view: &View, said: impl Fn(ReplicaId) -> Self) -> Self {
+        let is_vouched = |level: &Self| view.is_any_correct(view.replicas().filter(|it| said(*it) >= *level).collect());
+        (Self::FIRST.0..=Self::HIGHEST.0).map(Self).rfind(is_vouched).unwrap_or(Self::FIRST)
+    }
 
     /// What a member signs with its pinned key to consent to this level.
     #[must_use]

@@ -23,6 +23,7 @@ mod opening;
 pub mod ordered;
 pub mod ordering;
 pub mod output;
+pub mod shared;
 pub mod snapshot;
 pub mod timers;
 

@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 /// Reads, verifies, explains and updates the configuration of a channel, offline.
 #[derive(Debug, Parser)]
-#[command(name = "channel", version, about, propagate_version = true)]
+#[command(name = "channel", version = env!("BUILT_VERSION"), about, propagate_version = true)]
 pub struct Arguments {
     /// What to do.
     #[command(subcommand)]

@@ -213,6 +213,10 @@ impl Certificate {
         &self.0.extensions
     }
 
+    pub(crate) fn has_legacy_unit(&self) -> bool {
+        self.0.subject.has_legacy_unit
+    }
+
     /// Does something stand behind the signature, or is the signature moved by bits that are declared unused? Go reads over the one and
     /// undoes the other, so anybody can spell a certificate in these ways, and each spelling is an identity.
     pub(crate) fn is_misspelled(&self) -> bool {

@@ -29,6 +29,8 @@ pub(crate) struct Extensions {
     pub(crate) may_authenticate_servers: bool,
     /// False only if an extended key usage extension names others, and neither client authentication nor any.
     pub(crate) may_authenticate_clients: bool,
+    /// The extended key usage is there, and names nothing.
+    pub(crate) has_empty_usage: bool,
     /// The subject alternative name extension, absent or present.
     pub(crate) alternative_names: Option<AlternativeNames>,
     pub(crate) name_constraints: Option<NameConstraints>,
@@ -49,6 +51,7 @@ impl Default for Extensions {
             authority_key_id: None,
             may_authenticate_servers: true,
             may_authenticate_clients: true,
+            has_empty_usage: false,
             alternative_names: None,
             name_constraints: None,
             policies: CertificatePolicies::default(),
@@ -136,6 +139,7 @@ impl Extensions {
         while !usages.is_empty() {
             all.push(usages.oid()?);
         }
+        self.has_empty_usage = all.is_empty();
         let allow = |usage: &[u8]| all.is_empty() || all.iter().any(|it| *it == usage || *it == ANY_USAGE);
         self.may_authenticate_servers = allow(SERVER_AUTHENTICATION);
         self.may_authenticate_clients = allow(CLIENT_AUTHENTICATION);

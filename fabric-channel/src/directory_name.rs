@@ -13,6 +13,8 @@ use crate::der_elements::{BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
 pub(crate) struct DirectoryName {
     pub(crate) der: Bytes,
     attributes: Vec<(Bytes, String)>,
+    /// Is an organizational unit of a string type from before UTF-8?
+    pub(crate) has_legacy_unit: bool,
 }
 
 impl DirectoryName {
@@ -20,16 +22,18 @@ impl DirectoryName {
     pub(crate) fn read(elements: &mut Elements<'_>) -> Option<Self> {
         let name = elements.tagged(der::SEQUENCE)?;
         let (mut relative, mut attributes) = (Elements::new(name.content), Vec::new());
+        let mut has_legacy_unit = false;
         while !relative.is_empty() {
             let mut set = relative.inside(SET)?;
             while !set.is_empty() {
                 let mut attribute = set.inside(der::SEQUENCE)?;
                 let kind = attribute.oid()?;
                 let value = attribute.any()?;
+                has_legacy_unit |= kind == ORGANIZATIONAL_UNIT && matches!(value.tag, T61_STRING | BMP_STRING);
                 attributes.push((Bytes::copy_from_slice(kind), text(value.tag, value.content)?));
             }
         }
-        Some(Self { der: Bytes::copy_from_slice(name.raw), attributes })
+        Some(Self { der: Bytes::copy_from_slice(name.raw), attributes, has_legacy_unit })
     }
 
     /// The last common name.

@@ -190,6 +190,12 @@ impl Unverified {
         Self { signer }
     }
 
+    /// Who claims to have signed, if the channel can read that.
+    #[must_use]
+    pub fn creator(&self) -> Option<&Identity> {
+        self.signer.as_ref().map(|(creator, _)| creator)
+    }
+
     /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB until then: at most
     /// [`SIGNATURES_TOGETHER_MAX`] should be there at a time.
     pub fn verify_all<'a>(unverified: impl Iterator<Item = &'a mut Self>) {

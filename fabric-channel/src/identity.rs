@@ -15,6 +15,7 @@ use thiserror::Error;
 use crate::certificate::{Certificate, CertificateError};
 use crate::chain::{ChainError, SanitiseError};
 use crate::crl::CrlError;
+use crate::first_release::Unsupported;
 use crate::node_ous::OuIdentifier;
 use crate::public_key::{SignatureError, SigningHash, Verification};
 
@@ -25,10 +26,16 @@ pub struct Identity(Arc<Parts>);
 struct Parts {
     key: IdentityKey,
     certificate: Certificate,
-    judgement: Result<(), InvalidIdentity>,
+    standing: Standing,
     units: Vec<OuIdentifier>,
     roles: Roles,
     signing_hash: SigningHash,
+}
+
+/// Whether an identity is valid: here, and for the first release.
+pub(crate) struct Standing {
+    pub(crate) judgement: Result<(), InvalidIdentity>,
+    pub(crate) unsupported: Option<Unsupported>,
 }
 
 /// What tells identities apart: the MSP and the hash of the sanitised certificate.
@@ -131,7 +138,7 @@ impl Identity {
         identifier: &[u8],
         roles: Roles,
         units: Vec<OuIdentifier>,
-        judgement: Result<(), InvalidIdentity>,
+        standing: Standing,
         signing_hash: SigningHash,
         certificate: Certificate,
     ) -> Self {
@@ -139,7 +146,7 @@ impl Identity {
         Self(Arc::new(Parts {
             key: IdentityKey { msp_id, identifier },
             certificate,
-            judgement,
+            standing,
             units,
             roles,
             signing_hash,
@@ -169,7 +176,11 @@ impl Identity {
     /// # Errors
     /// [`InvalidIdentity`], the first rule it breaks.
     pub fn validity(&self) -> Result<(), InvalidIdentity> {
-        self.0.judgement.clone()
+        self.0.standing.judgement.clone()
+    }
+
+    pub(crate) fn standing(&self) -> &Standing {
+        &self.0.standing
     }
 
     /// Its organizational units with the chain that vouches for them; empty if there is no chain.

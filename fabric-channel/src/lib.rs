@@ -63,6 +63,7 @@ mod der_elements;
 mod directory_name;
 mod ecdsa_signature;
 pub mod filters;
+pub mod first_release;
 mod frequent_keys;
 mod genesis;
 mod genesis_organization;

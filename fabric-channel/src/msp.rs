@@ -16,7 +16,8 @@ use bytes::Bytes;
 use crate::certificate::Certificate;
 use crate::chain::{CaTree, Chain, ChainError, certifiers_identifier};
 use crate::crl::RevocationList;
-use crate::identity::{Identity, IdentityError, InvalidIdentity, Roles};
+use crate::first_release;
+use crate::identity::{Identity, IdentityError, InvalidIdentity, Roles, Standing};
 use crate::node_ous::{NodeOus, OuIdentifier};
 use crate::public_key::{KeyAlgorithm, SigningHash};
 
@@ -119,13 +120,19 @@ impl Msp {
         let identifier = digest::digest(self.identifier_hash, certificate.der());
         let chain = self.identity_chain(&certificate);
         let units = self.units_under(&certificate, chain.as_deref().unwrap_or_default());
+        let unsupported = match &chain {
+            Ok(chain) => first_release::of_certificate(&self.authorities, &certificate, chain),
+            Err(InvalidIdentity::Chain(_)) => first_release::of_certificate(&self.authorities, &certificate, &[]),
+            // A policy may name it all the same.
+            Err(_) => first_release::under(&self.authorities, &certificate),
+        };
         let judgement = self.judge_under(&certificate, chain, &units);
         Ok(Identity::new(
             self.id.clone(),
             identifier.as_ref(),
             self.roles_of(&certificate, judgement.is_ok(), &units),
             units,
-            judgement,
+            Standing { judgement, unsupported },
             self.signing_hash,
             certificate,
         ))

@@ -41,6 +41,15 @@ impl NameConstraints {
         Some(read)
     }
 
+    /// Is any of these names constrained that is no DNS name?
+    pub(crate) fn concern_more_than_dns(&self, names: &AlternativeNames) -> bool {
+        [&self.permitted, &self.excluded].iter().any(|subtrees| {
+            !subtrees.emails.is_empty() && !names.emails.is_empty()
+                || !subtrees.uris.is_empty() && !names.uri_hosts.is_empty()
+                || !subtrees.networks.is_empty() && !names.addresses.is_empty()
+        })
+    }
+
     /// May a certificate below this authority have these names?
     pub(crate) fn allow(&self, names: &AlternativeNames) -> bool {
         let may = |permitted: &[String], excluded: &[String], is_in: &dyn Fn(&str) -> bool| {

@@ -16,16 +16,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use fabric_channel::ChannelConfig;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_channel::filters::{self, FilterReject, Unverified};
+use fabric_channel::{ChannelConfig, first_release};
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::{Envelope, EnvelopeError, canonical};
 
 use crate::authentication::Moment;
 use crate::broadcast::Order;
 use crate::channels::{Channel, ChannelState, Channels};
-use crate::config_update::{WrappedUpdate, wrap_update};
+use crate::config_update::{WrappedUpdate, wrap_update_at};
 use crate::stages::Stage;
 
 /// An identity that signs for this process, shared by all that work for it.
@@ -162,7 +162,7 @@ impl Case {
     fn close(self) -> Judged {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
-                Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit()?),
+                Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
                 Contents::Update(update) => Admissible::Update(update),
             };
             check_ready(&channel)?;
@@ -178,7 +178,13 @@ fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<C
         Ok(HeaderType::OrdererTransaction) => Err(reject_type("message is of type that is no longer supported")),
         Ok(HeaderType::ConfigUpdate) => {
             let signer = rules.signer.ok_or_else(reject_without_signer)?;
-            Ok(Contents::Update(Box::new(wrap_update(&channel.config(), envelope, signer, rules.moment)?)))
+            Ok(Contents::Update(Box::new(wrap_update_at(
+                channel.level(),
+                &channel.config(),
+                envelope,
+                signer,
+                rules.moment,
+            )?)))
         }
         // Every other number is a normal message.
         _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel.config(), envelope, rules.moment)?))),
@@ -197,10 +203,12 @@ impl Ordinary {
         Ok(Self { config, envelope: envelope.bytes().clone(), unverified })
     }
 
-    fn admit(self) -> Result<Order, Refusal> {
+    fn admit(self, channel: &Channel) -> Result<Order, Refusal> {
+        let unsupported = self.unverified.creator().and_then(first_release::of_identity);
         Stage::VerifyClient
             .within(|| self.unverified.finish(&self.config))
             .map_err(|reject| Refusal::filtered("", &reject))?;
+        channel.level().admit(&self.config, || unsupported)?;
         let envelope = canonical::canonicalize(self.envelope)
             .map_err(|error| Refusal::new(Status::BadRequest, error.to_string()))?;
         Ok(Order::Envelope { sequence: self.config.sequence(), envelope })

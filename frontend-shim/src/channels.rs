@@ -5,6 +5,7 @@
 //! nodes' decisions until then.
 
 mod governed;
+mod level;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use self::governed::Governed;
+pub use self::level::ChannelLevel;
 use crate::config_difference::difference;
 use crate::ledger::{Ledger, LedgerError};
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL};
@@ -61,6 +63,7 @@ pub struct Channel {
     ledger: Arc<Ledger>,
     state: watch::Sender<ChannelState>,
     governed: Governed,
+    level: ChannelLevel,
     tentative: TentativeBlocks,
     traffic: ChannelTraffic,
     /// Of the registry.
@@ -147,6 +150,7 @@ impl Channels {
             ledger,
             state: watch::Sender::new(ChannelState::Opening),
             governed: Governed::default(),
+            level: ChannelLevel::default(),
             tentative: TentativeBlocks::default(),
             traffic: ChannelTraffic::default(),
             revision: self.registry.revision.clone(),
@@ -225,6 +229,12 @@ impl Channel {
     #[must_use]
     pub const fn room(&self) -> &Room {
         &self.room
+    }
+
+    /// At which level it is ordered.
+    #[must_use]
+    pub const fn level(&self) -> &ChannelLevel {
+        &self.level
     }
 
     /// Its name.

@@ -402,9 +402,9 @@ mod tests {
     fn write_msp(dir: &Path) {
         let mut authority = rcgen::CertificateParams::default();
         authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let authority_key = rcgen::KeyPair::generate().unwrap();
+        let authority_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let root = authority.self_signed(&authority_key).unwrap().pem();
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let issuer = rcgen::Issuer::new(authority, authority_key);
         let leaf = rcgen::CertificateParams::default().signed_by(&key, &issuer).unwrap().pem();
         for (folder, content) in [("cacerts", root), ("signcerts", leaf), ("keystore", key.serialize_pem())] {

@@ -17,13 +17,16 @@ use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use bytes::Bytes;
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
-use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, consenter_set, filters};
+use fabric_channel::{
+    ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, consenter_set, filters, first_release,
+};
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 
 use crate::admission::Refusal;
 use crate::authentication::Moment;
 use crate::broadcast::Order;
+use crate::channels::ChannelLevel;
 
 /// An update that may be ordered.
 #[derive(Clone, Debug)]
@@ -50,11 +53,22 @@ impl WrappedUpdate {
     }
 }
 
-/// Judges an update under this configuration at this time, and wraps its result.
+/// Judges an update under this configuration at this time and at level 1, and wraps its result.
 ///
 /// # Errors
 /// The answer for the client.
 pub fn wrap_update(
+    config: &ChannelConfig,
+    update: &Envelope,
+    signer: &dyn EnvelopeSigner,
+    moment: Moment,
+) -> Result<WrappedUpdate, Refusal> {
+    wrap_update_at(&ChannelLevel::default(), config, update, signer, moment)
+}
+
+/// The same at the level of its channel.
+pub(crate) fn wrap_update_at(
+    level: &ChannelLevel,
     config: &ChannelConfig,
     update: &Envelope,
     signer: &dyn EnvelopeSigner,
@@ -71,6 +85,11 @@ pub fn wrap_update(
     };
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
+    level.admit(config, || {
+        let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);
+        let of_content = first_release::of_signers(config, change.proposed()).or(first_release::of_config(&next));
+        of_content.or(of(&signer.creator())).or(update.signature_header().ok().and_then(|header| of(&header.creator)))
+    })?;
     let unsigned = |why: String| Refusal::new(Status::ServiceUnavailable, why);
     let wrapped =
         wrap(&change, signer, nonce().map_err(unsigned)?, now).map_err(|error| unsigned(error.to_string()))?;

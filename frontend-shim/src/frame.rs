@@ -4,6 +4,8 @@
 //! what it likes. A frontend's numbers come over one link, so nothing here is signed except what third parties must
 //! believe: requests carry their seal, block headers their block signature.
 //!
+//! Over `ordering-frontend/2` a frontend also sends a [`crate::release::Notice`], at first and with each ping, and the node answers with its own.
+//!
 //! **Credit.** A node pushes blocks of a channel from the number first subscribed and below `until`; a later
 //! [`ToNode::Subscribe`] of the same session only moves `until` forward, unless [`ToNode::Unsubscribe`] came between. So the
 //! frontend bounds what it must hold.

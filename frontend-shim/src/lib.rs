@@ -56,6 +56,7 @@ pub mod pushed_blocks;
 mod reach;
 pub mod received;
 mod relay;
+pub mod release;
 pub mod room;
 pub mod router;
 pub mod service;

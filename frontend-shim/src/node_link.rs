@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use blockcutter::Level;
 use bytes::Bytes;
 use mod_smart::codec::CodecError;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::counters::Grievance;
 use crate::directory::{DialError, Directory};
 use crate::frame::{ToFrontend, ToNode, VERSION, Welcome};
-use crate::framing::{FRAME_BYTES_MAX, FrameError, FrameReader};
+use crate::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
 use crate::node_handle::NodeHandle;
 use crate::node_limits::{
     COMPLAINT_INTERVAL, PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, SILENCE_MAX, WELCOME_BYTES_MAX,
@@ -26,9 +27,10 @@ use crate::node_limits::{
 };
 use crate::outbox::{Outbox, write_frames};
 use crate::relay::LinkEvent;
+use crate::release::{FIRST_NOTICE, Notice, RELEASE_NOTICE};
 use crate::stages::Stage;
 use crate::subscriptions::Subscriptions;
-use crate::tls::ALPN_FRONTEND;
+use crate::tls::ALPN_FRONTEND_2;
 use crate::tls_identity::TlsIdentity;
 
 /// How a node is reached.
@@ -83,7 +85,7 @@ impl NodeLink {
         let stop = self.stop.clone();
         let keeping = async {
             match way {
-                Way::InProcess(stream) => self.on_ended(&self.session(stream).await, &mut None),
+                Way::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
                 Way::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
             }
         };
@@ -113,11 +115,13 @@ impl NodeLink {
     }
 
     async fn dial_once(&self, directory: &Directory, identity: &TlsIdentity) -> Result<(), LinkError> {
-        self.session(directory.dial(self.node.replica, identity, ALPN_FRONTEND).await?).await
+        let stream = directory.dial(self.node.replica, identity, ALPN_FRONTEND_2).await?;
+        let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_FRONTEND_2);
+        self.session(stream, takes_notices.then(|| Notice::in_session(Level::FIRST).encode())).await
     }
 
     /// One session, from Hello until it ends. It never ends well: a node has no reason to leave.
-    async fn session<IO>(&self, stream: IO) -> Result<(), LinkError>
+    async fn session<IO>(&self, stream: IO, notice: Option<Bytes>) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
@@ -136,9 +140,10 @@ impl NodeLink {
         self.check(&welcome)?;
         reader.allow(FRAME_BYTES_MAX);
         let standing = Standing::begin(self, writing).await;
+        send(&standing.outbox, notice.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
         tracing::info!("session with {} stands", self.node.record.name());
-        let outcome = self.listen(&mut reader, &standing.outbox).await;
+        let outcome = self.listen(&mut reader, &standing.outbox, notice).await;
         standing.end(self).await;
         outcome
     }
@@ -157,14 +162,15 @@ impl NodeLink {
         &self,
         reader: &mut FrameReader<R>,
         outbox: &Outbox,
+        notice: Option<Bytes>,
     ) -> Result<(), LinkError> {
         let mut ping = interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         let mut heard = Instant::now();
         let mut pings = 0;
         loop {
             tokio::select! {
-                message = next_message(reader) => {
-                    self.on_message(message?).await?;
+                frame = reader.read_frame() => {
+                    self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
                     heard = Instant::now();
                 }
                 _ = ping.tick() => {
@@ -172,11 +178,19 @@ impl NodeLink {
                         return Err(LinkError::Silent);
                     }
                     pings += 1;
-                    // In a full outbox there is enough for the node to react to.
-                    let _ = outbox.push(ToNode::Ping(pings).encode());
+                    send(outbox, [ToNode::Ping(pings).encode()].into_iter().chain(notice.clone()));
                 }
             }
         }
+    }
+
+    async fn on_frame(&self, frame: Frame) -> Result<(), LinkError> {
+        match frame.kind {
+            RELEASE_NOTICE => self.subscriptions.on_level(&self.node, Notice::decode(frame.payload)?.level),
+            FIRST_NOTICE.. => {}
+            _ => self.on_message(ToFrontend::decode(frame)?).await?,
+        }
+        Ok(())
     }
 
     async fn on_message(&self, message: ToFrontend) -> Result<(), LinkError> {
@@ -249,6 +263,13 @@ impl Standing {
         drop(self.writer);
         link.node.close();
         link.tell_relay(LinkEvent::Disconnected(link.node.replica)).await;
+    }
+}
+
+/// In a full outbox there is enough for the node to react to, and these frames are sent again.
+fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
+    for frame in frames {
+        let _ = outbox.push(frame);
     }
 }
 

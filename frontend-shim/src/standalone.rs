@@ -18,6 +18,7 @@ use crate::config::{ChannelSettings, ListenerSettings, Settings};
 use crate::frontend::FrontendHandle;
 use crate::group_frontends::{GroupFrontends, ServeError};
 use crate::ledger::{Damage, Ledger, LedgerError};
+use crate::release::{Stamp, is_unknown_format};
 use crate::router::Router;
 use crate::service::Service;
 use crate::stages::{self, StageReport};
@@ -84,12 +85,18 @@ impl Standalone {
         if settings.stage_times_exact {
             stages::time_every_visit();
         }
+        let stamp = Stamp::read(&settings.data_dir)?;
+        let advise = |error: StandaloneError| match is_unknown_format(&error) {
+            true => io::Error::other(format!("{}: {error}", stamp.advice())).into(),
+            false => error,
+        };
         let channels = Channels::new()?;
         let mut served = Vec::new();
         for (id, channel) in settings.channels {
-            let ledger = ledger(&settings.data_dir, &id, &channel)?;
+            let ledger = ledger(&settings.data_dir, &id, &channel).map_err(advise)?;
             served.push(channels.add(channel.config, Arc::new(ledger))?);
         }
+        stamp.renew();
         let listeners = listen(settings.listeners, &channels).await?;
         let status_listener = settings.status_socket.as_deref().map(bind_unix).transpose()?;
 

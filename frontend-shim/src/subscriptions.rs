@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use blockcutter::Level;
 use fabric_proto::ChannelId;
 use mod_smart::{ReplicaId, View, Voters};
 
@@ -29,12 +30,14 @@ struct State {
     /// For each replica, the channels it says are open with the block they began with. Also channels that we do not
     /// have yet: a node says it once.
     opened: Vec<BTreeMap<ChannelId, [u8; 32]>>,
+    /// For each replica, the highest level that it has said to be in force.
+    levels: Vec<Level>,
 }
 
 impl Subscriptions {
     pub(crate) fn new(view: View) -> Self {
-        let opened = vec![BTreeMap::new(); view.n()];
-        Self { view, state: Mutex::new(State { inboxes: BTreeMap::new(), opened }) }
+        let (opened, levels) = (vec![BTreeMap::new(); view.n()], vec![Level::FIRST; view.n()]);
+        Self { view, state: Mutex::new(State { inboxes: BTreeMap::new(), opened, levels }) }
     }
 
     /// Subscribes to a channel at every node that there is a session with; the others follow when theirs stands. False
@@ -45,6 +48,7 @@ impl Subscriptions {
         if state.inboxes.contains_key(&id) {
             return false;
         }
+        inbox.channel().level().on_reported(self.level(&state));
         state.inboxes.insert(id.clone(), inbox.clone());
         self.open_if_enough(&state, &id);
         drop(state);
@@ -112,6 +116,20 @@ impl Subscriptions {
         }
         self.open_if_enough(&state, &opened.channel);
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
+    }
+
+    /// A node says which level is in force.
+    pub(crate) fn on_level(&self, node: &NodeHandle, level: Level) {
+        let (mut state, level) = (self.lock(), level.min(Level::HIGHEST));
+        if level > state.levels[node.replica.index()] {
+            state.levels[node.replica.index()] = level;
+            let vouched = self.level(&state);
+            state.inboxes.values().for_each(|inbox| inbox.channel().level().on_reported(vouched));
+        }
+    }
+
+    fn level(&self, state: &State) -> Level {
+        Level::vouched(&self.view, |replica| state.levels[replica.index()])
     }
 
     /// A node has pushed a block.

@@ -45,6 +45,9 @@ pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
 /// Between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
+/// The same, with notices. Who dials it offers [`ALPN_FRONTEND`] too.
+pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
+
 /// How long a connection may take to be made and to shake hands (contract 1.2).
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -195,8 +198,10 @@ pub fn client_config(
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![protocol.to_vec()];
-    if protocol == ALPN_MESH_2 {
-        config.alpn_protocols.push(ALPN_MESH.to_vec());
+    match protocol {
+        ALPN_MESH_2 => config.alpn_protocols.push(ALPN_MESH.to_vec()),
+        ALPN_FRONTEND_2 => config.alpn_protocols.push(ALPN_FRONTEND.to_vec()),
+        _ => {}
     }
     config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
@@ -247,7 +252,7 @@ pub enum Protocol {
 pub fn protocol_of(connection: &CommonState) -> Protocol {
     match connection.alpn_protocol() {
         Some(ALPN_MESH | ALPN_MESH_2) => Protocol::Mesh,
-        Some(ALPN_FRONTEND) => Protocol::Frontend,
+        Some(ALPN_FRONTEND | ALPN_FRONTEND_2) => Protocol::Frontend,
         _ => Protocol::Grpc,
     }
 }

@@ -23,7 +23,7 @@ use crate::admission::{Refusal, Signer};
 use crate::authentication::Timing;
 use crate::broadcast::{Submit, SubmitError};
 use crate::channels::{Channel, ChannelState};
-use crate::config_update::{WrappedUpdate, wrap_update};
+use crate::config_update::{WrappedUpdate, wrap_update_at};
 use crate::ledger::Ledger;
 use crate::limits::{
     UPDATE_ATTEMPTS_MAX, UPDATE_OVERHEAD_BYTES, UPDATE_RETRY_AFTER, UPDATE_TRACKED_MAX, UPDATES_BYTES_MAX,
@@ -189,7 +189,7 @@ fn fate(channel: &Channel, update: &WrappedUpdate, signer: &Signer, timing: &Tim
         Some(false) => {}
         None => return Fate::NotKnownYet,
     }
-    match wrap_update(&config, &update.update, &**signer, timing.moment()) {
+    match wrap_update_at(channel.level(), &config, &update.update, &**signer, timing.moment()) {
         Ok(again) => Fate::Overtaken(Box::new(again)),
         Err(refusal) => Fate::Refused(refusal),
     }

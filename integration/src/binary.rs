@@ -40,7 +40,10 @@ pub fn workspace() -> &'static Path {
 }
 
 /// The folder of the programs, which are built once for each test program.
-fn programs() -> anyhow::Result<&'static Path> {
+///
+/// # Errors
+/// See [`orderer_node`].
+pub fn programs() -> anyhow::Result<&'static Path> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
     built.as_deref().map_err(|error| anyhow::anyhow!("{error}"))
@@ -53,6 +56,7 @@ fn build() -> anyhow::Result<PathBuf> {
     let mut command = Command::new(cargo);
     command
         .args(["build", "--quiet", "--bin", "orderer-node", "--bin", "orderer", "--bin", "frontend-shim"])
+        .args(["--bin", "channel"])
         .current_dir(workspace());
     // The variable could be relative to where cargo was started.
     command.env("CARGO_TARGET_DIR", target);

@@ -125,15 +125,27 @@ impl Network {
         Ok(())
     }
 
+    /// The same for one node, in the section `ordering`.
+    pub(crate) fn set_ordering(&self, id: NodeId, key: &str, value: i64) -> anyhow::Result<()> {
+        let file = self.file(id, "node.toml");
+        let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
+        config["ordering"].as_table_mut().context("no section ordering")?.insert(key.to_owned(), value.into());
+        Ok(fs::write(&file, toml::to_string(&config)?)?)
+    }
+
     /// Starts a node, for the first time or again.
     ///
     /// # Errors
     /// It runs, or cannot be started.
     pub fn start_node(&mut self, id: NodeId) -> anyhow::Result<()> {
+        self.start_node_by(&orderer_node()?, id)
+    }
+
+    pub(crate) fn start_node_by(&mut self, program: &Path, id: NodeId) -> anyhow::Result<()> {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");
         }
-        let mut command = Command::new(orderer_node()?);
+        let mut command = Command::new(program);
         command.arg("node").arg("--config").arg(self.file(id, "node.toml"));
         let process = Process::start(&format!("node {id}"), &mut command, &self.file(id, "node.log"))?;
         self.nodes.insert(id, process);

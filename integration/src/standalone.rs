@@ -15,7 +15,7 @@ use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
 use crate::process::Process;
-use crate::site::Site;
+use crate::site::{Door, Site};
 
 /// The frontend; it is killed when this is dropped.
 #[derive(Debug)]
@@ -39,11 +39,23 @@ impl StandaloneFrontend {
     /// # Errors
     /// It cannot be started.
     pub fn for_channel(genesis: &[u8]) -> anyhow::Result<Self> {
+        Self::start_by(&frontend_shim()?, genesis)
+    }
+
+    pub(crate) fn start_by(program: &Path, genesis: &[u8]) -> anyhow::Result<Self> {
+        Self::start_with(program, &material::orderer(1), genesis)
+    }
+
+    /// Starts this program with the keys in the folder of an orderer.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn start_with(program: &Path, orderer: &Path, genesis: &[u8]) -> anyhow::Result<Self> {
         let (folder, port) = (temporary_folder()?, free_ports(2)?);
         fs::write(folder.path().join("genesis.block"), genesis)?;
-        fs::write(folder.path().join("frontend.toml"), configuration(&material::orderer(1), port))?;
+        fs::write(folder.path().join("frontend.toml"), configuration(orderer, port))?;
         let mut frontend = Self { process: None, folder, port };
-        frontend.restart()?;
+        frontend.restart_by(program)?;
         Ok(frontend)
     }
 
@@ -52,10 +64,14 @@ impl StandaloneFrontend {
     /// # Errors
     /// It had ended by itself, or cannot be started.
     pub fn restart(&mut self) -> anyhow::Result<()> {
+        self.restart_by(&frontend_shim()?)
+    }
+
+    pub(crate) fn restart_by(&mut self, program: &Path) -> anyhow::Result<()> {
         if let Some(process) = self.process.take() {
             process.kill()?;
         }
-        let mut command = Command::new(frontend_shim()?);
+        let mut command = Command::new(program);
         command.arg("--config").arg(self.file("frontend.toml"));
         self.process = Some(Process::start("frontend-shim", &mut command, &self.file("frontend.log"))?);
         Ok(())
@@ -71,6 +87,12 @@ impl StandaloneFrontend {
             Endpoint::tls(&self.tls_address(), &material::tls_authority(), None)?,
             Endpoint::unix(&self.file("frontend.sock")),
         ])
+    }
+
+    /// Clients reach it as they reach a node.
+    pub(crate) fn door(&self) -> Door {
+        let (broadcast_socket, status_socket) = (self.file("frontend.sock"), self.file("status.sock"));
+        Door { address: self.tls_address(), authority: material::tls_authority(), broadcast_socket, status_socket }
     }
 
     /// Where it listens with TLS.

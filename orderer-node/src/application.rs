@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blockcutter::command::CommandError;
 use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
@@ -139,6 +140,10 @@ impl Application {
         if let Some(chain) = self.ordering.chain(id) {
             channel.served.install_config(Arc::clone(chain.config()));
         }
+        // A group may rise after a channel has left it.
+        if !stretch.is_moved && channel.moved.borrow().is_none() {
+            channel.served.level().on_executed(self.ordering.level());
+        }
         channel.open.send_replace(true);
         if stretch.is_moved {
             channel.moved.send_replace(Some(tip));
@@ -191,7 +196,7 @@ impl Application {
     /// Executes a decision: the blocks it completes are on their way when this returns.
     ///
     /// # Errors
-    /// A block contradicts one that this node has stored, or the group goes on at a level that is unknown here.
+    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
@@ -221,11 +226,14 @@ impl Application {
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
-                Output::LevelRaised(level) => {
-                    self.in_force.set_rules(self.ordering.rules());
-                    tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
-                }
+                Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),
+                // A lone member of the first release ordered its own oversized joins, and every release passes them over.
+                Output::Skipped { reason: SkipReason::Malformed(error), .. }
+                    if !matches!(error, CommandError::GenesisTooLong { .. }) =>
+                {
+                    return Err(Fault::Command(decision.instance, error));
+                }
                 Output::Skipped { channel, reason } => self.on_skipped(channel.as_ref(), &reason),
             }
         }
@@ -331,6 +339,14 @@ impl Application {
         let after = self.ordering.stretch(id).map_or(0, |stretch| stretch.opened_at.number);
         tracing::info!(channel = %id, after, "channel is open: a quorum of this ordering group has the same chain up to here");
         Ok(())
+    }
+
+    fn on_raised(&self, level: Level) {
+        self.in_force.set_rules(self.ordering.rules());
+        for channel in self.channels.list().values().filter(|channel| channel.moved.borrow().is_none()) {
+            channel.served.level().on_executed(level);
+        }
+        tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
     }
 
     /// This group has made its last block of the channel.

@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use frontend_shim::release::unknown_format;
 use mod_smart::checkpoint::{Manifest, StableCheckpoint, join_state, split_state};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
@@ -144,7 +145,7 @@ impl CheckpointStore {
     /// Opens the store and reads the newest checkpoint.
     ///
     /// # Errors
-    /// The disk fails, or the checkpoints are another group's. A damaged checkpoint is no error.
+    /// The disk fails, or the checkpoints are another group's or a later release's. A damaged checkpoint is no error.
     pub fn open(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened), CheckpointError> {
         let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default() };
         let mut opened = Opened::default();
@@ -338,6 +339,7 @@ impl CheckpointStore {
         match loaded {
             Ok(loaded) => Ok(Ok(loaded)),
             Err(Unusable::Defect(defect)) => Ok(Err(DamagedFile { file, reason: defect.to_string() })),
+            Err(Unusable::Unknown(what)) => Err(unknown_format(file, what).into()),
             Err(Unusable::Disk(error)) => Err(error.into()),
             Err(Unusable::OtherGroup(found)) => Err(CheckpointError::OtherGroup { file, found, expected: self.group }),
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use frontend_shim::keys::Credential;
+use frontend_shim::release::unknown_format;
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use tokio::time::Instant;
@@ -173,7 +174,7 @@ fn read(disk: &dyn Disk, group: GroupId) -> Result<Vec<Credential>, CredentialEr
         return Err(CredentialError::Damaged("its checksum is wrong"));
     }
     if reader.array()? != *MAGIC {
-        return Err(CredentialError::Damaged("it is of another version"));
+        return Err(unknown_format(FILE, "another version").into());
     }
     if reader.array()? != group.0 {
         return Err(CredentialError::Damaged("it belongs to another ordering group"));

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use fabric_proto::ChannelId;
 use frontend_shim::ledger::LedgerError;
+use frontend_shim::release::is_unknown_format;
 use mod_smart::InstanceId;
+use mod_smart::replica::RecoveryError;
 use tokio::sync::mpsc;
 
 use crate::checkpoint::CheckpointError;
@@ -74,6 +76,11 @@ pub enum Fault {
         highest = blockcutter::Level::HIGHEST
     )]
     Level(blockcutter::Level),
+    /// A quorum has understood a request that this release does not. Passing it over would make other blocks than theirs.
+    #[error(
+        "instance {0} holds a command that this release does not know ({1}): start the release of the other members, which goes on from here"
+    )]
+    Command(InstanceId, blockcutter::command::CommandError),
     /// A task that must run for ever ended.
     #[error("the {0} task ended")]
     Ended(&'static str),
@@ -101,6 +108,17 @@ impl Fault {
             tracing::error!(fault = %self, "this node stops");
         }
     }
+}
+
+/// Has a node failed to start on something that a later release has stored?
+pub(crate) fn is_of_later_release(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| {
+        is_unknown_format(cause)
+            || matches!(cause.downcast_ref(), Some(JournalError::Version { .. } | JournalError::StartVersion { .. }))
+            || matches!(cause.downcast_ref(), Some(blockcutter::RestoreError::Version { .. }))
+            || matches!(cause.downcast_ref(), Some(RecoveryError::Checkpoint(..)))
+            || matches!(cause.downcast_ref(), Some(Fault::Level(_) | Fault::Command(..)))
+    })
 }
 
 /// A full disk, a quota, or a limit on the size of files.

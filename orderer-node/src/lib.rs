@@ -38,6 +38,7 @@ pub mod orderer_yaml;
 pub mod own_requests;
 pub mod own_votes;
 pub mod participation;
+pub mod programs;
 pub mod registrar;
 pub mod replica_task;
 pub mod room;

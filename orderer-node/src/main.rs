@@ -11,7 +11,7 @@ use frontend_shim::printable::OneLine;
 use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::FixedLogSpec;
-use orderer_node::{dev, error_text, node, status};
+use orderer_node::{dev, error_text, programs, status};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -22,7 +22,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// A Byzantine-fault-tolerant ordering service for Hyperledger Fabric.
 #[derive(Debug, Parser)]
-#[command(version, about, propagate_version = true)]
+#[command(version = env!("BUILT_VERSION"), about, propagate_version = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     let ended = match Arguments::parse().command {
         Command::Dev(arguments) => {
             descriptors::raise_limit();
-            run(dev::run(*arguments))
+            run(programs::dev(*arguments))
         }
         Command::Node { config } => run_node(&config),
         Command::Status { socket, json } => run(show_status(socket, json)),
@@ -83,7 +83,7 @@ fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     let log = tracing_subscriber::fmt().fmt_fields(OneLine::default()).with_writer(std::io::stderr).with_ansi(false);
     log.with_env_filter(filter).finish().with(LibraryPace::default()).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
-    run(node::run(config, log))
+    run(programs::node(config, log))
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

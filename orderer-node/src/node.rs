@@ -12,6 +12,7 @@ use bytes::Bytes;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::deliver::ClientConnection;
 use frontend_shim::descriptors;
+use frontend_shim::release::Stamp;
 use frontend_shim::router::Router;
 use frontend_shim::service::Service;
 use frontend_shim::stages::{self, Stage};
@@ -27,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::administration::Administration;
 use crate::config::{CertificateFiles, Resolved};
-use crate::fault::{Fault, Faults};
+use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::hand_over;
 use crate::keys::{LocalMsp, SigningKey};
 use crate::listener::{
@@ -98,7 +99,11 @@ pub async fn start(
     faults: Faults,
     shutdown: CancellationToken,
 ) -> anyhow::Result<Registrar> {
-    Node::prepare(config)?.start(config, log, faults, shutdown).await
+    let stamp = Stamp::read(&config.data_dir)?;
+    let started = Node::prepare(config)?.start(config, log, faults, shutdown).await;
+    let advise =
+        |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
+    started.inspect(|_| stamp.renew()).map_err(advise)
 }
 
 /// What is read before the first socket opens.
@@ -179,7 +184,7 @@ impl Node {
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
         let mut listeners = vec![listener.start(self.security(config)?, doors, limits)];
         if let Some(cluster) = cluster {
-            let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
+            let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
@@ -285,7 +290,7 @@ impl Node {
         } else {
             ClientAuth::Requested
         };
-        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
+        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
     }
 }

@@ -49,6 +49,7 @@ pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys, group_of};
 use self::store::JoinStore;
 use crate::config::GroupLife;
+use crate::fault::is_of_later_release;
 use crate::joined::JoinedChannel;
 use crate::keys::SigningKey;
 use crate::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
@@ -253,6 +254,8 @@ impl Inner {
                     self.follow(*follower);
                     (former, None)
                 }
+                // Shown as failed, it would be removed and joined again.
+                Err(error) if is_of_later_release(&error) => return Err(error),
                 // There will be, and the node waits for it.
                 Err(error) if is_lack_of_room(&error) => return Err(error),
                 Err(error) => {

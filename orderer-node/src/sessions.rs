@@ -28,6 +28,7 @@ use frontend_shim::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_
 use frontend_shim::group::OrderingGroup;
 use frontend_shim::group_terms::GroupTerms;
 use frontend_shim::keys::Credential;
+use frontend_shim::release::{FIRST_NOTICE, Notice, RELEASE_NOTICE};
 use frontend_shim::stages::Stage;
 use frontend_shim::tls::Spki;
 use mod_smart::{Event, FrontendId, GroupId, ReplicaId, View};
@@ -294,6 +295,10 @@ impl Session {
             // Its turn to have a large one lasts until there is room for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
+            if frame.kind >= FIRST_NOTICE {
+                self.on_notice(frame)?;
+                continue;
+            }
             match decode(frame)? {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
                 // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the move yet.
@@ -306,6 +311,19 @@ impl Session {
                 ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
             }
         }
+    }
+
+    fn on_notice(&self, frame: Frame) -> Result<(), SessionEnd> {
+        if frame.kind == RELEASE_NOTICE {
+            let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
+            let ours = Notice::in_session(self.host.judge.level());
+            if let Some(difference) = ours.difference(&theirs) {
+                self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
+            } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
+                drop(self.answers.try_send(ours.encode()));
+            }
+        }
+        Ok(())
     }
 
     /// Checks a request in the pool and hands it to the replica; while there is no room this session is not read.
@@ -495,6 +513,9 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Answers that may wait for a slow frontend: more than its window of requests.
 const ANSWERS_MAX: usize = 8192;
+
+/// A notice is larger than other answers, and asked for again: it waits behind so many at most.
+const NOTICES_MAX: usize = 256;
 
 /// Blocks asked for by number that a session may be waiting to send.
 const FETCHES_MAX: usize = 16;

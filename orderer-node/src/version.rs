@@ -3,11 +3,8 @@
 /// The version of the workspace.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit it was built from, if the builder named it in `ORDERER_COMMIT_SHA`.
-pub const COMMIT: &str = match option_env!("ORDERER_COMMIT_SHA") {
-    Some(commit) => commit,
-    None => "development build",
-};
+/// The commit it was built from: as the builder says in `ORDERER_COMMIT_SHA`, or as git does.
+pub const COMMIT: &str = env!("BUILT_COMMIT");
 
 /// What `orderer version` prints, in the shape of Fabric's programs.
 #[must_use]

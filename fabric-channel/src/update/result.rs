@@ -48,13 +48,18 @@ impl ProposedConfig {
         ConfigContent { config: Some(self.config.clone()), last_update: Some(self.last_update.clone()) }
     }
 
+    /// The serialised identities of those who signed.
+    pub(crate) fn signers(&self) -> Vec<Vec<u8>> {
+        let update = canonical::encode(&self.last_update.payload, &self.last_update.signature);
+        let update = Envelope::decode(update).ok().and_then(|envelope| Update::read(&envelope).ok());
+        let Some(Ok(signatures)) = update.as_ref().map(Update::signatures) else { return Vec::new() };
+        signatures.signed_data().iter().map(|signed| signed.identity.to_vec()).collect()
+    }
+
     /// The first of those who signed whose certificate is spelled as no authority issues it.
     pub(crate) fn misspelled_signer(&self) -> Option<usize> {
-        let update = canonical::encode(&self.last_update.payload, &self.last_update.signature);
-        let update = Envelope::decode(update).ok().and_then(|envelope| Update::read(&envelope).ok())?;
-        let signatures = update.signatures().ok()?;
-        signatures.signed_data().iter().position(|signed| {
-            let identity = go::decode::<SerializedIdentity>(signed.identity).ok();
+        self.signers().iter().position(|signer| {
+            let identity = go::decode::<SerializedIdentity>(&signer[..]).ok();
             let certificate = identity.and_then(|identity| Certificate::from_pem(&identity.id_bytes).ok());
             certificate.is_some_and(|certificate| certificate.is_misspelled())
         })

@@ -38,7 +38,7 @@ impl Organization {
         let mut params = named(&format!("ca.{msp_id}"), None);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let ca_pem = Bytes::from(params.self_signed(&key).unwrap().pem());
         Self { msp_id: msp_id.to_owned(), ca_pem, issuer: Issuer::new(params, key) }
     }
@@ -50,7 +50,7 @@ impl Organization {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(SerialNumber::from(serial));
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let pem = Bytes::from(params.signed_by(&key, &self.issuer).unwrap().pem());
         Member { creator: serialise(&self.msp_id, &pem), pem, serial, key }
     }

@@ -20,7 +20,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, "tlsca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Self { issuer: Issuer::new(params, KeyPair::generate().unwrap()) }
+        Self { issuer: Issuer::new(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()) }
     }
 
     /// Its own certificate for these years.
@@ -39,7 +39,8 @@ impl Authority {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         params.extended_key_usages = usages.to_vec();
         (params.not_before, params.not_after) = (date_time_ymd(2025, 1, 1), date_time_ymd(2026, 1, 1));
-        let certificate = params.signed_by(&KeyPair::generate().unwrap(), &self.issuer).unwrap();
+        let certificate =
+            params.signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &self.issuer).unwrap();
         Certificate::from_der(certificate.der()).unwrap()
     }
 }

@@ -16,6 +16,7 @@ use super::segment::{self, BadRecord, Head, Kind, Record};
 use super::{LedgerError, summary};
 use crate::disk::{Disk, DiskError, DiskFile};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
+use crate::release::unknown_format;
 
 /// Where a record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,6 +235,7 @@ pub(super) fn explain(bad: BadRecord, path: &Path, offset: u64) -> LedgerError {
             LedgerError::Damaged { file: path.to_owned(), offset, what: "the disk cannot read it" }
         }
         BadRecord::Io(source) => LedgerError::Io { path: path.to_owned(), source },
+        BadRecord::Unknown(kind) => unknown_format(path, format!("record of kind {kind} at byte {offset}")).into(),
         BadRecord::Invalid(what) => LedgerError::Damaged { file: path.to_owned(), offset, what },
     }
 }

@@ -189,6 +189,8 @@ pub(super) enum BadRecord {
     Io(io::Error),
     /// The bytes are no record.
     Invalid(&'static str),
+    /// They are an intact one of a later release, of this kind.
+    Unknown(u8),
 }
 
 /// The greatest offset up to which a statement inside `tail` says that the file was durable; 0 if there is none.
@@ -245,7 +247,7 @@ fn decode_content(mut content: Bytes, checksum: u32) -> Result<Record, BadRecord
         1 => Kind::Block,
         2 => Kind::Certificate,
         3 => Kind::Synced,
-        _ => return Err(BadRecord::Invalid("its kind is unknown")),
+        kind => return Err(BadRecord::Unknown(kind)),
     };
     let number = content.get_u64();
     Ok(Record { kind, number, payload: content })

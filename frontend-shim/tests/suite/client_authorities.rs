@@ -31,7 +31,7 @@ struct Organization {
 
 impl Organization {
     fn new(name: &'static str) -> Self {
-        let ((authority, issuer), key) = (authority(), KeyPair::generate().unwrap());
+        let ((authority, issuer), key) = (authority(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let pem = leaf(&key, &issuer, "client");
         let client = TlsIdentity::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
         Self { name, authority, client }

@@ -99,7 +99,7 @@ async fn a_client_with_a_certificate_sends_no_faster_than_its_share_and_nobody_i
     let throttling = Throttling { rate, inactivity_timeout: Duration::from_secs(60) };
     server.service = server.service.clone().throttling(throttling);
     let certificate = |name: &str| {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         // Who issued it is whose organisation it is of; each is alone in its own.
         params.distinguished_name.push(DnType::CommonName, name);

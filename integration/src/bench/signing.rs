@@ -39,7 +39,7 @@ pub(super) fn signatures_per_s(
 
 /// How many signatures one thread makes until it is told to stop.
 fn sign_until(stop: &AtomicBool, block_envelopes: usize, envelope_bytes: usize) -> anyhow::Result<u64> {
-    let pem = rcgen::KeyPair::generate().context("no key")?.serialize_pem();
+    let pem = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("no key")?.serialize_pem();
     let key = SigningKey::from_pem(pem.as_bytes())?;
     let data = BlockData { data: vec![Bytes::from(vec![7; envelope_bytes]); block_envelopes] };
     let value = metadata_value(0, Bytes::from_static(&[7; 40]));

@@ -1,5 +1,6 @@
 //! What is asked for on the command line of the `campaign` program.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
@@ -12,6 +13,7 @@ use super::hand_over::{HandOverPlan, hand_over};
 use super::killings::{KillingsPlan, killings};
 use super::leader::{LeaderFault, LeaderPlan, leader};
 use super::quiet::{QuietPlan, quiet};
+use super::upgrade::{UpgradePlan, upgrade};
 use super::wiped::{WipedPlan, wiped};
 use crate::client::LoadPlan;
 
@@ -41,6 +43,17 @@ enum Campaign {
     CatchUp(CatchUpArgs),
     /// Half load while another program takes a processor: no regency may change
     Quiet(QuietArgs),
+    /// Upgrade node by node under load, go back, upgrade again, and raise the level
+    Upgrade(UpgradeArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+struct UpgradeArgs {
+    /// Where orderer-node and frontend-shim of the earlier release are [default: this release is both]
+    #[arg(long, value_name = "FOLDER")]
+    from: Option<PathBuf>,
+    #[command(flatten)]
+    load: LoadArgs,
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -161,6 +174,9 @@ impl CampaignArgs {
                 let seed = seed.unwrap_or_else(|| fastrand::u64(..));
                 let settings = WrittenSettings { window, tentative: Some(tentative), ..WrittenSettings::default() };
                 killings(&KillingsPlan { rounds, seed, load: load.plan(), settings }).await
+            }
+            Campaign::Upgrade(UpgradeArgs { from, load }) => {
+                upgrade(&UpgradePlan { from, load: load.plan(), is_patient: false }).await
             }
             Campaign::CatchUp(args) => absent(&args.plan()).await,
             Campaign::Quiet(QuietArgs { minutes, calibration }) => {

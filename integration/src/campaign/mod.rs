@@ -16,6 +16,7 @@ mod killings;
 mod leader;
 mod quiet;
 mod trace;
+mod upgrade;
 mod watch;
 mod wiped;
 
@@ -33,6 +34,7 @@ pub use hand_over::{HandOverPlan, hand_over};
 pub use killings::{KillingsPlan, killings};
 pub use leader::{LeaderFault, LeaderPlan, leader};
 pub use quiet::{QuietPlan, quiet};
+pub use upgrade::{UpgradePlan, upgrade};
 pub(crate) use watch::Watch;
 pub use wiped::{WipedPlan, wiped};
 

@@ -11,6 +11,7 @@ mod lost_disks;
 mod ordering;
 mod overload;
 mod own_tls;
+mod releases;
 mod session_numbers;
 mod settings;
 mod stages;

@@ -26,7 +26,10 @@ impl OwnTls {
     pub fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         folder::copy(&material::crypto(), folder.path()).unwrap();
-        let own = Self { folder, authority: Issuer::new(authority(1), KeyPair::generate().unwrap()) };
+        let own = Self {
+            folder,
+            authority: Issuer::new(authority(1), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()),
+        };
         let root = own.root(1);
         let keys = CryptoFolder::at(own.folder());
         let authorities = keys.orderers_msp().join("tlscacerts");
@@ -66,7 +69,7 @@ impl OwnTls {
     }
 
     fn issue(&self, usages: &[ExtendedKeyUsagePurpose], until: SystemTime) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = named("member.orderer.example.com");
         params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -11,6 +11,7 @@ mod consenters;
 mod disks;
 mod door;
 mod folders;
+mod later_release;
 mod levels;
 mod lies;
 mod life;
@@ -34,6 +35,7 @@ mod stage;
 mod succession;
 mod takeover;
 mod transactions;
+mod upgrading;
 
 use nix::sys::signal::Signal;
 use serde_json::json;

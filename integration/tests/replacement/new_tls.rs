@@ -19,14 +19,14 @@ pub struct NewTls {
 
 impl NewTls {
     pub fn in_folder(folder: &Path) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = named("tlsca2.orderer.example.com");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign];
         let authority_pem = params.self_signed(&key).unwrap().pem();
         let authority = Issuer::new(params, key);
 
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = named("renewed.orderer.example.com");
         params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 use orderer_node::orderer_yaml::{self, Environment};
-use orderer_node::{error_text, logging, node, version};
+use orderer_node::{error_text, logging, programs, version};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps the memory of a program flat that runs for months.
@@ -19,7 +19,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// A Byzantine-fault-tolerant ordering node for Hyperledger Fabric.
 #[derive(Debug, Parser)]
-#[command(name = "orderer", about, disable_help_subcommand = true)]
+#[command(name = "orderer", version = env!("BUILT_VERSION"), about, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
@@ -64,7 +64,7 @@ fn start() -> anyhow::Result<()> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
         let asked = signal(SignalKind::user_defined1())?;
         tokio::spawn(answer_user_signals(asked));
-        node::run(loaded.config, Arc::new(log)).await
+        programs::node(loaded.config, Arc::new(log)).await
     })
 }
 

@@ -52,8 +52,6 @@ pub(super) enum Defect {
     Version(u32),
     #[error("it holds the one after instance {0}")]
     Name(InstanceId),
-    #[error("{0}")]
-    Codec(#[from] CodecError),
     #[error("it is not the state that a quorum signed")]
     NotTheQuorums,
 }
@@ -64,6 +62,8 @@ pub(super) enum Unusable {
     Disk(DiskError),
     OtherGroup(GroupId),
     Defect(Defect),
+    /// Its checksum is right, and this in it means nothing here.
+    Unknown(String),
 }
 
 impl From<DiskError> for Unusable {
@@ -80,7 +80,7 @@ impl From<Defect> for Unusable {
 
 impl From<CodecError> for Unusable {
     fn from(error: CodecError) -> Self {
-        Self::Defect(error.into())
+        Self::Unknown(error.to_string())
     }
 }
 
@@ -162,12 +162,14 @@ impl Kind {
         if reader.array::<8>()? != *self.magic() {
             return Err(Defect::Magic.into());
         }
-        let version = reader.u32()?;
-        if version != VERSION {
-            return Err(Defect::Version(version).into());
-        }
         if crc32c::crc32c(&body).to_be_bytes() != checksum[..] {
             return Err(Defect::Checksum.into());
+        }
+        // Only now: a flipped bit must not pass for a later release.
+        match reader.u32()? {
+            VERSION => {}
+            version @ ..VERSION => return Err(Defect::Version(version).into()),
+            version => return Err(Unusable::Unknown(format!("version {version}"))),
         }
         let (found, named) = (GroupId(reader.array()?), InstanceId(reader.u64()?));
         if found != group {
@@ -179,10 +181,10 @@ impl Kind {
         let origin = match reader.u32()? {
             0 => Origin::Ours,
             1 => Origin::Others,
-            _ => return Err(Defect::Magic.into()),
+            origin => return Err(Unusable::Unknown(format!("origin {origin}"))),
         };
         if reader.u64()? != reader.left() as u64 {
-            return Err(CodecError::Truncated.into());
+            return Err(Defect::Size(bytes).into());
         }
         Ok(Content { file, origin, bytes: body.slice(HEAD_BYTES..) })
     }

@@ -61,7 +61,7 @@ impl Lifetime {
 impl Authority {
     /// A new authority, self-signed. `name` is `ca` or `tlsca`.
     pub(super) fn new(name: &str, domain: &str, lifetime: Lifetime) -> Result<Self, rcgen::Error> {
-        let key = LowS(KeyPair::generate()?);
+        let key = LowS(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?);
         let mut params = subject(&format!("{name}.{domain}"), DnType::OrganizationName, domain);
         lifetime.limit(&mut params);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -79,7 +79,7 @@ impl Authority {
 
     /// Makes a key and a certificate for it.
     pub(super) fn issue(&self, common_name: &str, purpose: Purpose) -> Result<Issued, rcgen::Error> {
-        let key = LowS(KeyPair::generate()?);
+        let key = LowS(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?);
         let mut params = match purpose {
             Purpose::Enrolment { unit } => {
                 let mut params = subject(common_name, DnType::OrganizationalUnitName, unit);

@@ -42,20 +42,22 @@ impl Start {
         }
         let file = disk.open(START_NAME)?;
         let damaged = |reason: &str| JournalError::StartDamaged { reason: reason.to_owned() };
-        if file.len()? != START_BYTES as u64 {
-            return Err(damaged("it has a wrong length"));
-        }
-        let mut bytes = [0; START_BYTES];
+        // That of a later release may have another length. Magic and version come first, and the checksum last.
+        let length @ 16..=4096 = file.len()? as usize else { return Err(damaged("it has a wrong length")) };
+        let mut bytes = vec![0; length];
         file.read_at(0, &mut bytes)?;
         let field = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         if bytes[..8] != *MAGIC {
             return Err(damaged("it does not begin as the start of a journal"));
         }
-        if crc32c::crc32c(&bytes[..START_BYTES - 4]) != field(START_BYTES - 4) {
+        if crc32c::crc32c(&bytes[..length - 4]) != field(length - 4) {
             return Err(damaged("its checksum does not match"));
         }
         if field(8) != VERSION {
             return Err(JournalError::StartVersion { found: field(8), expected: VERSION });
+        }
+        if length != START_BYTES {
+            return Err(damaged("it has a wrong length"));
         }
         if bytes[12..44] != group.0 {
             return Err(JournalError::StartOfOtherGroup { expected: group });

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use frontend_shim::release::unknown_format;
 use mod_smart::{Digest, GroupId, InstanceId, Record};
 
 use crate::disk::{Disk, write_again};
@@ -157,7 +158,12 @@ impl Survey {
                 Step::Frame(position, payload) => {
                     self.summary.records += 1;
                     self.summary.bytes += payload.len() as u64;
-                    let entry = Entry::decode(payload).map_err(|error| segment.damaged(position.offset, error))?;
+                    let entry = Entry::decode(payload).map_err(|error| {
+                        unknown_format(
+                            segment::name(segment.number),
+                            format!("record at byte {}: {error}", position.offset),
+                        )
+                    })?;
                     self.on_entry(position, entry);
                 }
             }

@@ -1,5 +1,6 @@
 //! What the members of a group have said about levels ([`blockcutter::level`]): which they can execute, and to which their operators consent.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use blockcutter::level::Members;
@@ -7,6 +8,7 @@ use blockcutter::limits::CONSENT_BYTES_MAX;
 use blockcutter::{Command, Level};
 use bytes::Bytes;
 use fabric_channel::PublicKey;
+use frontend_shim::release::Notice;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 
@@ -19,12 +21,24 @@ pub(crate) struct LevelNotice {
     pub(crate) highest: Level,
     /// One for each level from the second on, as far as its operator goes.
     consents: Vec<Bytes>,
+    /// The highest level that a channel has brought along to this group.
+    pub(crate) inherited: Level,
 }
 
 impl LevelNotice {
-    pub(crate) fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Self {
+    /// Of a member whose operator has set the first level, and that has inherited the second.
+    pub(crate) fn inheriting(
+        group: GroupId,
+        me: ReplicaId,
+        (set, inherited): (Level, Level),
+        pinned: &SigningKey,
+    ) -> Self {
+        Self { inherited, ..Self::sign(group, me, set.max(inherited), pinned) }
+    }
+
+    fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Self {
         let consents = raised_up_to(consented).map(|level| pinned.sign(&level.consent(group, me)).into()).collect();
-        Self { highest: Level::HIGHEST, consents }
+        Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST }
     }
 
     /// The last level that it consents to.
@@ -37,19 +51,21 @@ impl LevelNotice {
         writer.u16(self.highest.0);
         writer.count(self.consents.len());
         self.consents.iter().for_each(|consent| writer.bytes(consent));
+        writer.u16(self.inherited.0);
         writer.finish()
     }
 
     /// Consents to levels that are unknown here, and whatever a later release puts behind them, are passed over. Keeps nothing of the frame's memory.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
-        let (highest, count) = (Level(reader.u16()?), reader.u32()? as usize);
-        let read = |_| match reader.bytes()? {
+        let highest = Level(reader.u16()?);
+        let read = |reader: &mut Reader| match reader.bytes()? {
             consent if consent.len() > CONSENT_BYTES_MAX => Err(CodecError::Count(consent.len() as u64)),
             consent => Ok(Bytes::copy_from_slice(&consent)),
         };
-        let consents = raised_up_to(highest.min(Level::HIGHEST)).take(count).map(read).collect::<Result<_, _>>()?;
-        Ok(Self { highest, consents })
+        let mut consents = reader.list(LEVELS_MAX, 4, read)?;
+        consents.truncate(raised_up_to(highest.min(Level::HIGHEST)).count());
+        Ok(Self { highest, consents, inherited: reader.u16().map_or(Level::FIRST, Level) })
     }
 }
 
@@ -58,11 +74,16 @@ impl LevelNotice {
 pub(crate) struct Levels {
     members: Members,
     notices: Mutex<Vec<Option<LevelNotice>>>,
+    releases: Mutex<BTreeMap<ReplicaId, Notice>>,
 }
 
 impl Levels {
     pub(super) fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
-        Self { notices: Mutex::new(vec![None; pins.len()]), members: Members::new(group, pins) }
+        Self {
+            notices: Mutex::new(vec![None; pins.len()]),
+            releases: Mutex::default(),
+            members: Members::new(group, pins),
+        }
     }
 
     pub(crate) const fn members(&self) -> &Members {
@@ -71,7 +92,7 @@ impl Levels {
 
     /// Notes what a member says, without the consents that it has not signed.
     pub(crate) fn hear(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
-        if let Some(LevelNotice { highest, consents }) = &mut notice {
+        if let Some(LevelNotice { highest, consents, .. }) = &mut notice {
             let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
             consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
         }
@@ -82,6 +103,22 @@ impl Levels {
 
     pub(crate) fn of(&self, member: ReplicaId) -> Option<LevelNotice> {
         self.notices().get(member.index())?.clone()
+    }
+
+    /// Notes which release a member runs, or that nobody knows any more.
+    pub(crate) fn hear_release(&self, member: ReplicaId, notice: Option<Notice>) {
+        let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
+        releases.remove(&member);
+        releases.extend(notice.map(|notice| (member, notice)));
+    }
+
+    pub(crate) fn release_of(&self, member: ReplicaId) -> Option<Notice> {
+        self.releases.lock().unwrap_or_else(PoisonError::into_inner).get(&member).cloned()
+    }
+
+    /// A number that must be equal at two members, and is not.
+    pub(crate) fn difference(&self, here: ReplicaId, there: ReplicaId) -> Option<String> {
+        self.release_of(here)?.difference(&self.release_of(there)?)
     }
 
     /// The command that raises a group of this level by one, if all consent.
@@ -101,6 +138,9 @@ impl Levels {
 fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
     (Level::FIRST.0 + 1..=last.0).map(Level)
 }
+
+/// Consents in one notice.
+const LEVELS_MAX: usize = 256;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -52,7 +52,11 @@ mod tests {
         let copy = copy();
         let keystore = copy.path().join("keystore");
         fs::rename(keystore.join("priv_sk"), keystore.join("zz.txt")).unwrap();
-        fs::write(keystore.join("aa"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        fs::write(
+            keystore.join("aa"),
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        )
+        .unwrap();
         fs::write(keystore.join("bb"), "not a key").unwrap();
         fs::create_dir(keystore.join("cc")).unwrap();
         fs::write(keystore.join("dd"), no_key()).unwrap();
@@ -68,7 +72,11 @@ mod tests {
     #[test]
     fn a_key_of_another_certificate_is_a_mismatch() {
         let copy = copy();
-        fs::write(copy.path().join("keystore/priv_sk"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        fs::write(
+            copy.path().join("keystore/priv_sk"),
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        )
+        .unwrap();
         let error = refusal(copy.path());
         assert!(error.starts_with("certificate and key do not match: none of the 1 private keys in "), "{error}");
     }
@@ -95,7 +103,8 @@ mod tests {
         let copy = copy();
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let foreign = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let foreign =
+            params.self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
         fs::write(copy.path().join("cacerts/ca.orderer.example.com-cert.pem"), foreign.pem()).unwrap();
         let error = refusal(copy.path());
         assert!(error.contains("o1.orderer.example.com-cert.pem"), "{error}");
@@ -160,10 +169,10 @@ mod tests {
         let mut authority = rcgen::CertificateParams::default();
         authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         authority.not_before = rcgen::date_time_ymd(2000, 1, 1);
-        let authority_key = rcgen::KeyPair::generate().unwrap();
+        let authority_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         fs::write(dir.path().join("cacerts/ca.pem"), authority.self_signed(&authority_key).unwrap().pem()).unwrap();
         let issuer = rcgen::Issuer::new(authority, authority_key);
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         fs::write(dir.path().join("keystore/key"), key.serialize_pem()).unwrap();
         for (year, is_good) in [(2100, true), (2020, false)] {
             let mut leaf = rcgen::CertificateParams::default();

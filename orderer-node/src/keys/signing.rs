@@ -34,7 +34,7 @@ mod tests {
         let key = SigningKey::from_pem(TLS_KEY).unwrap();
         let certificate = Certificate::from_pem(TLS_CERTIFICATE).unwrap();
         assert!(key.is_key_of(&certificate));
-        let stranger = rcgen::KeyPair::generate().unwrap();
+        let stranger = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         assert!(!SigningKey::from_pem(stranger.serialize_pem().as_bytes()).unwrap().is_key_of(&certificate));
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct TestAuthority {
 
 impl TestAuthority {
     pub(crate) fn new() -> Self {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign, rcgen::KeyUsagePurpose::CrlSign];
@@ -46,7 +46,7 @@ impl TestAuthority {
 
     /// A certificate from 2010 until the beginning of this year.
     pub(crate) fn issue_until(&self, common_name: &str, year: i32) -> TlsIdentity {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(rcgen::DnType::CommonName, common_name);
         params.not_before = rcgen::date_time_ymd(2010, 1, 1);
@@ -58,7 +58,7 @@ impl TestAuthority {
 
 /// A fresh pinned key with its public half as a channel configuration gives it.
 pub(crate) fn pinned() -> (SigningKey, PublicKey) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let public = Certificate::from_der(certificate.der()).unwrap().public_key().clone();
     (SigningKey::from_pem(key.serialize_pem().as_bytes()).unwrap(), public)

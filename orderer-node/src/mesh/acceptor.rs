@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
+use frontend_shim::release::{FIRST_NOTICE, Notice, RELEASE_NOTICE};
 use frontend_shim::tls::Spki;
+use mod_smart::codec::CodecError;
 use mod_smart::{GroupId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::frame::{FIRST_NOTICE, Hello, LEVEL_NOTICE, MESH_VERSION, MeshFrame, MeshFrameError};
+use super::frame::{Hello, LEVEL_NOTICE, MESH_VERSION, MeshFrame, MeshFrameError};
 use super::limits::INTRODUCTION_PAUSE;
 use super::{Credit, MeshEvent, PeerState, Shared, dialer};
 use crate::keys::{AdmitError, BindError, LevelNotice};
@@ -79,6 +81,7 @@ where
     peer.replace_inbound(replaced.clone());
     // It may run another release now.
     shared.keyring.levels().hear(from, None);
+    shared.keyring.levels().hear_release(from, None);
     peer.meter.on_inbound();
     peer.show_up();
     let end = tokio::select! {
@@ -174,10 +177,20 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
 
 /// Notices are rare, so a flood of them is slowed down.
 async fn on_notice(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
-    if frame.kind == LEVEL_NOTICE {
-        let notice =
-            LevelNotice::decode(frame.payload).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;
-        shared.keyring.levels().hear(peer.replica, Some(notice));
+    let (levels, replica) = (shared.keyring.levels(), peer.replica);
+    let malformed = |error: CodecError| LinkEnd::Garbage("malformed", error.to_string());
+    match frame.kind {
+        LEVEL_NOTICE => levels.hear(replica, Some(LevelNotice::decode(frame.payload).map_err(malformed)?)),
+        RELEASE_NOTICE => {
+            levels.hear_release(replica, Some(Notice::decode(frame.payload).map_err(malformed)?));
+            // The link stays, because operators change a setting on one node after another.
+            if let Some(difference) = levels.difference(shared.me, replica)
+                && let Some(held_back) = peer.reject_pace.due()
+            {
+                tracing::warn!(%replica, held_back, "a number that must be equal on all members differs: {difference}");
+            }
+        }
+        _ => {}
     }
     sleep(INTRODUCTION_PAUSE).await;
     Ok(Next::Read)

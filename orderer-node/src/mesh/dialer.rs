@@ -68,7 +68,7 @@ async fn run_once(
     down_since: Instant,
     up: &mut watch::Receiver<u64>,
 ) -> (LinkEnd, Option<Duration>) {
-    let (mut reader, writer) = match dial(shared, peer).await {
+    let (mut reader, writer, notices) = match dial(shared, peer).await {
         Ok(link) => link,
         Err(end) => {
             peer.meter.on_dial_failed();
@@ -91,7 +91,7 @@ async fn run_once(
         return (LinkEnd::Unheard, None);
     }
     let end = tokio::select! {
-        end = write_frames(shared, peer, writer) => end,
+        end = write_frames(shared, peer, writer, notices) => end,
         end = read_answers(shared, &mut reader) => end,
     };
     peer.meter.on_disconnected();
@@ -103,7 +103,7 @@ async fn run_once(
 async fn dial(
     shared: &Shared,
     peer: &PeerState,
-) -> Result<(FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>), LinkEnd> {
+) -> Result<(FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>, Option<Notices>), LinkEnd> {
     let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH_2).await?;
     let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_MESH_2);
     let (near, far) = tokio::io::split(stream);
@@ -112,13 +112,24 @@ async fn dial(
         writer.write_frame(hello(shared)).await?;
         writer.flush().await?;
         let frame = reader.read_frame().await?.ok_or(LinkEnd::Closed)?;
-        on_answer(shared, peer, MeshFrame::decode(frame)?)?;
-        let ours = shared.keyring.levels().of(shared.me).filter(|_| takes_notices);
-        let notices = ours.iter().map(|notice| encode_frame(LEVEL_NOTICE, &[&notice.encode()])).collect();
-        write_all(&mut writer, notices).await.map_err(LinkEnd::from)
+        on_answer(shared, peer, MeshFrame::decode(frame)?)
     };
     timeout(HELLO_TIME_MAX, greeting).await.map_err(|_| LinkEnd::Silent)??;
-    Ok((reader, writer))
+    Ok((reader, writer, takes_notices.then(Notices::default)))
+}
+
+/// The notices that one connection has sent.
+#[derive(Default)]
+struct Notices(Vec<Bytes>);
+
+impl Notices {
+    fn news(&mut self, shared: &Shared) -> Vec<Bytes> {
+        let levels = shared.keyring.levels();
+        let level = levels.of(shared.me).map(|notice| encode_frame(LEVEL_NOTICE, &[&notice.encode()]));
+        let release = levels.release_of(shared.me).map(|notice| notice.encode());
+        let sent = std::mem::replace(&mut self.0, level.into_iter().chain(release).collect());
+        self.0.iter().filter(|frame| !sent.contains(frame)).cloned().collect()
+    }
 }
 
 /// Our Hello, the same in both directions.
@@ -148,7 +159,12 @@ fn forget_outdated(peer: &PeerState) {
     peer.meter.on_dropped(dropped);
 }
 
-async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, mut writer: FrameWriter<W>) -> LinkEnd {
+async fn write_frames<W: AsyncWrite + Unpin>(
+    shared: &Shared,
+    peer: &PeerState,
+    mut writer: FrameWriter<W>,
+    mut notices: Option<Notices>,
+) -> LinkEnd {
     let mut gossip = Gossip::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -159,7 +175,10 @@ async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, 
                 None => return LinkEnd::Closed,
             },
             () = gossip.changed() => (gossip.news(), false),
-            _ = pings.tick() => (vec![MeshFrame::Ping.encode()], false),
+            _ = pings.tick() => {
+                let news = notices.iter_mut().flat_map(|notices| notices.news(shared));
+                (news.chain([MeshFrame::Ping.encode()]).collect(), false)
+            }
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
         // A vote key goes before the proofs that need it.

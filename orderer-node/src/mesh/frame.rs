@@ -10,6 +10,7 @@ use bytes::{Buf as _, Bytes};
 use frontend_shim::framing::{Frame, encode_frame};
 use frontend_shim::group_terms::GroupTerms;
 use frontend_shim::keys::Credential;
+use frontend_shim::release::FIRST_NOTICE;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 
@@ -182,8 +183,6 @@ const INTRODUCE: u8 = 4;
 const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
-/// This kind and all above it are notices.
-pub(super) const FIRST_NOTICE: u8 = 128;
 pub(super) const LEVEL_NOTICE: u8 = FIRST_NOTICE;
 
 const REASON_BYTES_MAX: usize = 1024;

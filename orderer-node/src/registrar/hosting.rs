@@ -2,6 +2,7 @@
 //! the same consenters.
 
 mod ending;
+mod inheritance;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::directory::Directory;
 use frontend_shim::group::OrderingGroup;
 use frontend_shim::group_settings::GroupSettings;
+use frontend_shim::release::Notice;
 use frontend_shim::router::Router;
 use frontend_shim::tls_identity::TlsIdentity;
 use mod_smart::quorum::Voters;
@@ -281,7 +283,8 @@ impl Hosting {
         kept_settings::keep(&setup.dir, &ordering)?;
         let vote_key = Arc::new(VoteKey::derive(&pinned));
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        keyring.levels().hear(me, Some(LevelNotice::sign(id, me, self.level, &pinned)));
+        keyring.levels().hear(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
+        keyring.levels().hear_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.terms(),

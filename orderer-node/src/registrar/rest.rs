@@ -23,7 +23,7 @@ struct Activity {
     links: u64,
 }
 
-/// Ends groups and starts them again, for as long as there is the registrar.
+/// Ends groups, starts them again and lets them inherit levels, for as long as there is the registrar.
 pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
     let mut quiet_since: BTreeMap<GroupId, (Activity, Instant)> = BTreeMap::new();
     loop {
@@ -41,6 +41,7 @@ pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
             inner.end(*group, activity.delivered).await;
             *since = Instant::now();
         }
+        inner.hosting.inherit_levels().await;
         inner.hosting.start_wanted((rest_time / 4).clamp(DEAF_MIN, DEAF_MAX)).await;
     }
 }

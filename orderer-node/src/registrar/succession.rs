@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwapOption;
 use blockcutter::Command;
 use blockcutter::config_block::without_signatures;
-use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use blockcutter::limits::{CONFIG_BLOCK_BYTES_MAX, ORDERED_DIGESTS_MAX};
 use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -157,6 +157,7 @@ impl Inner {
         group: GroupId,
     ) -> anyhow::Result<()> {
         self.hosting.let_move(group, id);
+        left.served.level().on_moved();
         let join = self.store.read(id)?;
         let join = JoinBlock::decode(join).map_err(anyhow::Error::msg)?;
         let prepared = self.prepare(join, 0, Arc::clone(&left.ledger))?;
@@ -257,7 +258,7 @@ fn opening(id: &ChannelId, ledger: &Ledger, era: &Era) -> anyhow::Result<Option<
         return take_up_at(id, ledger, era.founded_at).map(Some);
     }
     let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-    Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: stored.encoded() }))
+    Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
 }
 
 /// How to ask a group to go on with a channel after this block. Reads files.
@@ -269,13 +270,23 @@ pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::R
     };
     if number == 0 {
         let genesis = ledger.read(0)?.ok_or_else(|| anyhow::anyhow!("block 0 is not in the ledger"))?;
-        return Ok(Command::OpenChannel { channel: id.clone(), genesis: genesis.encoded() });
+        return Ok(Command::OpenChannel { channel: id.clone(), genesis: orderable(genesis.encoded())? });
     }
     let block = read(last_config_index(&read(number)?)?)?;
     let data: Vec<Bytes> = block.entries().to_vec();
-    let config_block = without_signatures(block.header.unwrap_or_default(), data);
+    let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
     let tip = blockcutter::Tip { number, header_hash };
     Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
+}
+
+/// No group opens a channel with a larger one.
+fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
+    let bytes = config_block.len();
+    anyhow::ensure!(
+        bytes <= CONFIG_BLOCK_BYTES_MAX,
+        "its config block has {bytes} bytes, more than {CONFIG_BLOCK_BYTES_MAX}"
+    );
+    Ok(config_block)
 }
 
 /// The digests of the envelopes ordered last up to this block, oldest first: what a group begins to remember with. Reads

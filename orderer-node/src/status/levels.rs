@@ -17,21 +17,25 @@ pub(super) struct LevelReport {
     members: Vec<MemberLevels>,
 }
 
-/// Both are missing where a member has not said them.
+/// What a member has not said is missing.
 #[derive(Debug, Serialize, Deserialize)]
 struct MemberLevels {
     id: u32,
     highest: Option<u16>,
     consented: Option<u16>,
+    release: Option<String>,
+    /// A number that must be equal there and here.
+    differs: Option<String>,
 }
 
 impl LevelReport {
     pub(super) fn of(hosted: &HostedGroup) -> Self {
         let host = &hosted.group.sessions;
         let member = |(replica, consenter): (u16, &fabric_channel::Consenter)| {
-            let notice = host.keyring.levels().of(ReplicaId(replica));
+            let (levels, replica) = (host.keyring.levels(), ReplicaId(replica));
+            let (notice, release) = (levels.of(replica), levels.release_of(replica).map(|notice| notice.release));
             let (highest, consented) = notice.map(|notice| (notice.highest.0, notice.consented().0)).unzip();
-            MemberLevels { id: consenter.id, highest, consented }
+            MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
         };
         let members = (0..).zip(host.group.consenters()).map(member).collect();
         Self { group: hex::encode(hosted.id().0), level: host.judge.level().0, highest: Level::HIGHEST.0, members }
@@ -54,6 +58,7 @@ impl std::fmt::Display for LevelReport {
         if self.level < self.highest && !lacking.is_empty() {
             write!(f, "; level {} waits for {}", self.level + 1, lacking.join(", "))?;
         }
-        Ok(())
+        let mut differing = self.members.iter().filter_map(|member| Some((member.id, member.differs.as_ref()?)));
+        differing.try_for_each(|(id, difference)| write!(f, "; node {id} differs: {difference}"))
     }
 }

@@ -84,13 +84,14 @@ impl Network {
     /// The same, with organizations that run peers.
     pub fn with_organizations(ports: &[u16], application_organizations: Vec<ApplicationOrganizationProfile>) -> Self {
         let (authority, issuer) = authority();
-        let identities: Vec<KeyPair> = ports.iter().map(|_| KeyPair::generate().unwrap()).collect();
+        let identities: Vec<KeyPair> =
+            ports.iter().map(|_| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).collect();
         let (mut tls, mut tls_pem, mut creators) = (Vec::new(), Vec::new(), Vec::new());
         let mut consenters = Vec::new();
         for ((id, port), key) in (1..).zip(ports).zip(&identities) {
             let identity_pem: Bytes = leaf(key, &issuer, "orderer").into();
             creators.push(fabric_channel::serialise("OrdererMSP", &identity_pem));
-            let tls_key = KeyPair::generate().unwrap();
+            let tls_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let tls_pem_of: Bytes = leaf(&tls_key, &issuer, "tls").into();
             tls_pem.push((tls_pem_of.to_vec(), tls_key.serialize_pem().into_bytes()));
             tls.push(TlsIdentity::from_pem(&tls_pem_of, tls_key.serialize_pem().as_bytes()).unwrap());
@@ -369,7 +370,7 @@ pub async fn eventually(what: &str, is_so: impl Fn() -> bool) {
 
 /// A certificate authority, and what issues in its name.
 pub fn authority() -> (Bytes, Issuer<'static, KeyPair>) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "ca.example.com");

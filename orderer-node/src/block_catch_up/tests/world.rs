@@ -78,7 +78,7 @@ impl World {
         let (mut consenters, mut signers, mut tls) = (Vec::new(), Vec::new(), Vec::new());
         for id in 1..=4_u16 {
             let organization = &organizations[organization_of(id)];
-            let identity_key = KeyPair::generate().unwrap();
+            let identity_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let identity_pem: Bytes = leaf(&identity_key, &organization.issuer, "orderer").into();
             let msp = folder.path().join(format!("msp{id}"));
             for (name, content) in [
@@ -338,7 +338,7 @@ struct Organization {
 
 impl Organization {
     fn new(msp_id: &'static str) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, format!("ca.{msp_id}"));
@@ -347,7 +347,7 @@ impl Organization {
     }
 
     fn issue_tls(&self) -> (TlsIdentity, Bytes) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let pem = leaf(&key, &self.issuer, "tls");
         (TlsIdentity::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap(), pem.into())
     }

@@ -1,0 +1,95 @@
+//! The file `release.toml` of a data folder: the newest release that has used it, and what a reader must know.
+//!
+//! A release that stores something which earlier ones must not even look at raises `layout` first. Unknown keys are ignored.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::VERSION;
+use crate::disk::{DirDisk, Disk as _};
+
+/// What a data folder says about who wrote it.
+#[derive(Debug)]
+pub struct Stamp {
+    dir: PathBuf,
+    /// The first release left none.
+    found: Option<Written>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Written {
+    release: String,
+    layout: u32,
+}
+
+impl Stamp {
+    /// Looks at a folder before anything in it is touched. It need not exist.
+    ///
+    /// # Errors
+    /// It is for later releases only, or cannot be read.
+    pub fn read(dir: &Path) -> io::Result<Self> {
+        let file = dir.join(FILE);
+        let found = match std::fs::read(&file) {
+            // Every other file has a version of its own, so a damaged stamp need not stop anybody.
+            Ok(bytes) => toml::from_slice::<Written>(&bytes).ok(),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+            Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()))),
+        };
+        let stamp = Self { dir: dir.to_owned(), found };
+        if stamp.found.as_ref().is_some_and(|found| found.layout > LAYOUT) {
+            return Err(io::Error::new(ErrorKind::Unsupported, stamp.advice()));
+        }
+        Ok(stamp)
+    }
+
+    /// What to tell an operator when something in the folder has an unknown format.
+    #[must_use]
+    pub fn advice(&self) -> String {
+        let writer = self.later().map_or("a later release".to_owned(), |it| format!("release {}", it.escape_debug()));
+        format!("{} was written by {writer}, start that one", self.dir.display())
+    }
+
+    /// Notes that this release uses the folder, unless a later one has.
+    pub fn renew(&self) {
+        if self.later().is_some() || self.found.as_ref().is_some_and(|found| found.release == VERSION) {
+            return;
+        }
+        if let Err(error) = self.write() {
+            tracing::warn!(%error, "cannot note the release in the data folder");
+        }
+    }
+
+    fn write(&self) -> anyhow::Result<()> {
+        let text = toml::to_string(&Written { release: VERSION.to_owned(), layout: LAYOUT })?;
+        Ok(DirDisk::open(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
+    }
+
+    fn later(&self) -> Option<&str> {
+        let numbers = |it: &str| it.split(['.', '-', '+']).take(3).map(|it| it.parse::<u64>().ok()).collect::<Vec<_>>();
+        self.found.as_ref().map(|found| found.release.as_str()).filter(|found| numbers(found) > numbers(VERSION))
+    }
+}
+
+const FILE: &str = "release.toml";
+const LAYOUT: u32 = 1;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_names_the_newest_release_that_has_used_the_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let renewed = |text: &str| {
+            std::fs::write(dir.path().join(FILE), text).unwrap();
+            Stamp::read(dir.path()).unwrap().renew();
+            Stamp::read(dir.path()).unwrap().found.unwrap().release
+        };
+        assert_eq!(renewed("release = '0.1.9'\nlayout = 1"), VERSION);
+        assert_eq!(renewed("\0damage"), VERSION);
+        assert_eq!(renewed("release = '0.100.0-rc.1'\nlayout = 1\nmore = true"), "0.100.0-rc.1");
+    }
+}

@@ -1,0 +1,176 @@
+//! A network of an earlier release is upgraded node by node under load, taken back, upgraded again, and raised to the highest level.
+//!
+//! A standalone frontend of each release takes load all the time. Checkpoints are frequent, and one must become stable at every node after each
+//! step: so both releases have computed the same state, byte for byte.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use blockcutter::Level;
+use nix::sys::signal::Signal;
+
+use super::audit::Audit;
+use super::figures::Figures;
+use super::group::{Reign, all_linked, catches_up};
+use super::watch::Watch;
+use crate::binary;
+use crate::client::{Load, LoadPlan};
+use crate::material::Cutting;
+use crate::network::Network;
+use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
+use crate::standalone::StandaloneFrontend;
+
+/// What to do.
+#[derive(Clone, Debug)]
+pub struct UpgradePlan {
+    /// The folder with `orderer-node` and `frontend-shim` of the earlier release. Without one, this release is both.
+    pub from: Option<PathBuf>,
+    /// To each node and frontend.
+    pub load: LoadPlan,
+    /// For a machine so busy that it would replace leaders by itself.
+    pub is_patient: bool,
+}
+
+/// Runs it.
+///
+/// # Errors
+/// What is not as it should be.
+pub async fn upgrade(plan: &UpgradePlan) -> anyhow::Result<Figures> {
+    let cutting = Cutting::default();
+    let (mut network, mut figures) = (Network::prepare(&cutting).await?, Figures::under(&cutting));
+    let outcome = drive(&mut network, plan, &mut figures).await;
+    network.judged(outcome).map(|()| figures)
+}
+
+async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures) -> anyhow::Result<()> {
+    let new = binary::programs()?;
+    let old = plan.from.as_deref().unwrap_or(new);
+    figures.note("from", version(old)?);
+    figures.note("to", version(new)?);
+    begin(network, plan, old).await?;
+    let start = |programs: &Path| StandaloneFrontend::start_by(&programs.join(FRONTEND), network.genesis());
+    let (mut frontends, mut site) = ([start(old)?, start(new)?], Site::clone(network));
+    site.doors.extend((site.doors.len() as NodeId + 1..).zip(frontends.iter().map(StandaloneFrontend::door)));
+    let doors = site.ids();
+    figures.note_load(plan.load, doors.len());
+    let (load, watches) = (Load::start(&site, &doors, plan.load)?, Watch::all(&site, &doors)?);
+    agree_on_a_state(network).await?;
+
+    let rounds = [("upgrade", new, None), ("back", old, None), ("upgrade again", new, None)];
+    for (name, programs, level) in rounds.into_iter().chain([("raise", new, Some(Level::HIGHEST))]) {
+        let (since, mut changes) = (Instant::now(), Vec::new());
+        for id in network.ids() {
+            if let Some(level) = level {
+                ensure!(is_at(network, Level::FIRST).await?, "the level rose without node {id}");
+                network.set_ordering(id, "level", level.0.into())?;
+            }
+            changes.push(restart(network, id, programs).await.with_context(|| format!("{name}, node {id}"))?);
+        }
+        let standalone = watches.iter().rev().take(frontends.len());
+        let gap = standalone.map(|watch| watch.longest_gap(since, Instant::now())).max().unwrap_or_default();
+        figures.note(name, format!("leader changes by restart {changes:?}, at most {gap:.1?} without a block"));
+    }
+    wait_until("all nodes are at the highest level", async || is_at(network, Level::HIGHEST).await).await?;
+    agree_on_a_state(network).await?;
+    for (frontend, programs) in frontends.iter_mut().zip([new, old]) {
+        accuses_nobody(frontend, network).await?;
+        frontend.restart_by(&programs.join(FRONTEND))?;
+        wait_until("a frontend opens the folder of the other release", async || Ok(frontend.is_open(0).await)).await?;
+    }
+    agree_on_a_state(network).await?;
+
+    let outcome = load.stop().await?;
+    let audit = Audit::of(&site, &doors).await?;
+    audit.check(&outcome, &watches)?;
+    for frontend in &frontends {
+        accuses_nobody(frontend, network).await?;
+    }
+    for id in network.ids() {
+        has_no_complaint(network, id).await?;
+    }
+    let (acknowledged, blocks) = (outcome.acknowledged.len(), audit.blocks());
+    figures.note("acknowledged", format!("{acknowledged} envelopes, none lost, none twice, in {blocks} equal blocks"));
+    Ok(())
+}
+
+async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> anyhow::Result<()> {
+    for id in network.ids() {
+        network.set_ordering(id, "checkpoint_interval", CHECKPOINT_INTERVAL)?;
+        if plan.is_patient {
+            network.set_ordering(id, "request_timeout_ms", 2_000)?;
+            network.set_ordering(id, "decision_time_ms", 1_000)?;
+        }
+        network.start_node_by(&programs.join(NODE), id)?;
+    }
+    network.wait_until_open().await?;
+    all_linked(network).await
+}
+
+/// Gives how often the leader has changed for it.
+async fn restart(network: &mut Network, id: NodeId, programs: &Path) -> anyhow::Result<u64> {
+    let ids = network.ids();
+    let before = Reign::common(network, &ids, 0).await?.regency;
+    has_no_complaint(network, id).await?;
+    let process = network.take(id)?;
+    let ended = tokio::task::spawn_blocking(move || process.stop(Signal::SIGTERM, PATIENCE)).await??;
+    ensure!(ended.success(), "it ended with {ended}");
+    tokio::time::sleep(INSTALLED_IN).await;
+    network.start_node_by(&programs.join(NODE), id)?;
+    catches_up(network, id, id % ids.len() as NodeId + 1).await?;
+    all_linked(network).await?;
+    agree_on_a_state(network).await?;
+    let changes = Reign::common(network, &ids, before).await?.regency - before;
+    ensure!(changes <= 1, "one restart changed the leader {changes} times");
+    Ok(changes)
+}
+
+async fn agree_on_a_state(site: &Site) -> anyhow::Result<()> {
+    let before = site.ordering(1).await?.delivered;
+    for id in site.ids() {
+        let is_past = async || Ok(site.ordering(id).await?.stable_checkpoint > Some(before));
+        wait_until(&format!("a new checkpoint is stable at node {id}"), is_past).await?;
+    }
+    Ok(())
+}
+
+async fn is_at(site: &Site, level: Level) -> anyhow::Result<bool> {
+    for id in site.ids() {
+        if section(&site.status(id).await?, "levels")?[0]["level"] != level.0 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn has_no_complaint(network: &Network, id: NodeId) -> anyhow::Result<()> {
+    let (accused, log) = (network.ordering(id).await?.misbehaviour, network.log(id));
+    ensure!(accused.is_empty(), "nobody has misbehaved, and node {id} says {accused:?}");
+    let complaint = log.lines().find(|line| ["damaged", "garbage", "moved aside"].iter().any(|it| line.contains(it)));
+    ensure!(complaint.is_none(), "node {id} says {complaint:?}");
+    Ok(())
+}
+
+async fn accuses_nobody(frontend: &StandaloneFrontend, site: &Site) -> anyhow::Result<()> {
+    for replica in 0..site.ids().len() as u16 {
+        let seen = frontend.seen_of(replica).await?;
+        let wrongs = seen.wrong_signatures + seen.wrong_headers + seen.wrong_bodies + seen.garbage;
+        ensure!(wrongs == 0 && seen.held > 0, "a frontend has seen this of a node: {seen:?}");
+    }
+    Ok(())
+}
+
+fn version(programs: &Path) -> anyhow::Result<String> {
+    let node = programs.join(NODE);
+    let said =
+        Command::new(&node).arg("--version").output().with_context(|| format!("cannot run {}", node.display()))?;
+    Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
+}
+
+const NODE: &str = "orderer-node";
+const FRONTEND: &str = "frontend-shim";
+const CHECKPOINT_INTERVAL: i64 = 20;
+
+/// Long enough for the others to replace a leader, unless they are patient.
+const INSTALLED_IN: Duration = Duration::from_secs(1);

@@ -1,0 +1,68 @@
+//! `package`: builds what a release is installed from.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::ensure;
+use clap::Parser;
+use packaging::{PROGRAMS, archive, deb, has_dpkg, run, tree, try_out};
+
+/// Build the archive, the Debian package and the library crates, into target/package.
+#[derive(Debug, Parser)]
+#[command(name = "package")]
+struct Arguments {
+    /// The cargo profile of the programs
+    #[arg(long, default_value = "dist", value_parser = ["dist", "release"])]
+    profile: String,
+    /// Instead, try `cargo install --git` of the last commit with the newest dependencies that Cargo.toml allows
+    #[arg(long, conflicts_with = "profile")]
+    try_newest: bool,
+}
+
+fn main() -> anyhow::Result<()> {
+    let Arguments { profile, try_newest } = Arguments::parse();
+    let target = std::path::absolute(std::env::var_os("CARGO_TARGET_DIR").map_or(tree().join("target"), Into::into))?;
+    if try_newest { install_newest(&target) } else { build(&target, &profile) }
+}
+
+fn build(target: &Path, profile: &str) -> anyhow::Result<()> {
+    let mut build = cargo(target, "build");
+    // Programs that were built before would name an earlier commit with the same sources.
+    if std::env::var_os(COMMIT).is_none() && tree().join(".git").exists() {
+        build.env(COMMIT, git(&["describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"])?);
+    }
+    run(build.args(["--locked", "--profile", profile]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
+    run(cargo(target, "package").args(["--locked", "--allow-dirty"]).args(LIBRARIES.map(|name| format!("-p{name}"))))?;
+    let (programs, out) = (target.join(profile), target.join("package"));
+    println!("{}", archive(&programs, &out)?.display());
+    match has_dpkg() {
+        true => println!("{}", deb(&programs, &out)?.display()),
+        false => println!("skipped: the Debian package needs dpkg-deb"),
+    }
+    Ok(())
+}
+
+fn install_newest(target: &Path) -> anyhow::Result<()> {
+    let (root, commit) = (tempfile::tempdir()?, git(&["rev-parse", "HEAD"])?);
+    let mut install = cargo(target, "install");
+    install.arg(format!("--git=file://{}", tree().display())).args(["--rev", &commit, "orderer-node", "--root"]);
+    run(install.arg(root.path()).env_remove(COMMIT))?;
+    let programs = root.path().join("bin");
+    let version = run(Command::new(programs.join("orderer")).arg("--version"))?;
+    ensure!(version.ends_with(&format!("({commit})")), "commit {commit} calls itself {version}");
+    println!("{version}\n{}", try_out(&programs, &[])?);
+    Ok(())
+}
+
+fn cargo(target: &Path, subcommand: &str) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(tree()).env("CARGO_TARGET_DIR", target).env("CARGO_PROFILE_DIST_DEBUG", "0").arg(subcommand);
+    cargo
+}
+
+fn git(arguments: &[&str]) -> anyhow::Result<String> {
+    run(Command::new("git").current_dir(tree()).args(arguments))
+}
+
+const COMMIT: &str = "ORDERER_COMMIT_SHA";
+const LIBRARIES: [&str; 3] = ["fabric-proto", "fabric-channel", "mod-smart"];
