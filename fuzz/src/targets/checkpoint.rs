@@ -126,22 +126,15 @@ fn damage(input: &[u8]) -> Outcome {
         [150, 300].into_iter().filter(is_good).collect()
     };
     let (states, certificates) = (good(STATE), good(STABLE));
-    let newest_certificate = certificates.last().map(|at| stable(*at));
-    let newest = states.split_last().map(|(at, older)| {
-        let its_own = certificates.contains(at).then(|| stable(*at));
-        found(*at, its_own.or_else(|| newest_certificate.clone()), older)
-    });
+    let base = states.iter().rfind(|at| certificates.contains(at));
+    let certificate = base.or(certificates.last()).map(|at| stable(*at));
+    let newest = states.split_last().map(|(at, older)| found(*at, certificate.clone(), older));
     assert_eq!(opened.newest, newest, "another checkpoint than the newest good one");
     check_kept(&store, &states.iter().map(|at| checkpoint(*at)).collect::<Vec<_>>());
     store.save(&checkpoint(450)).expect("a damaged checkpoint does not keep a new one from being saved");
     let (_, again) = CheckpointStore::open(Arc::new(disk), GROUP).expect("it opened before");
-    assert_eq!(
-        again,
-        Opened {
-            newest: Some(found(450, newest_certificate, states.last().map(std::slice::from_ref).unwrap_or_default())),
-            damaged: Vec::new()
-        }
-    );
+    let older: Vec<u64> = states.iter().filter(|at| Some(*at) >= base).copied().collect();
+    assert_eq!(again, Opened { newest: Some(found(450, certificate, &older)), damaged: Vec::new() });
     let (states, certificates, damaged) = (size(states.len()), size(certificates.len()), size(opened.damaged.len()));
     Outcome::accepted(format_args!("{states} good, {certificates} with certificates, {damaged} damaged"))
 }

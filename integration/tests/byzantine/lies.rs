@@ -10,6 +10,7 @@ use fabric_proto::metadata::{SignerHeader, metadata_value, signature_preimage};
 use frontend_shim::certainty::Certainty;
 use frontend_shim::frame::{Push, ToFrontend};
 use frontend_shim::framing::encode_frame;
+use frontend_shim::release::FIRST_NOTICE;
 use orderer_node::keys::SigningIdentity;
 use prost::Message as _;
 
@@ -70,7 +71,7 @@ impl Lie {
             Self::Header => vec![signer.push(tip, signer.sign(4, tip, &FALSE_DATA_HASH))],
             Self::Garbage => {
                 let far = Tip { next: tip.next + 1_000_000, ..tip };
-                let garbage = encode_frame(200, &[b"garbage"]);
+                let garbage = encode_frame(FIRST_NOTICE - 1, &[b"garbage"]);
                 vec![signer.push(far, signer.sign(4, far, &FALSE_DATA_HASH)), garbage]
             }
             Self::Nothing => Vec::new(),
