@@ -82,6 +82,11 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
     network.start_node(RESTORED).unwrap();
     let height = network.height(1).await.unwrap();
     network.wait_for_height(RESTORED, height + 10).await.unwrap();
+    // It may have come so far without a vote. Without node 3 every proof holds one of it.
+    network.node(3).unwrap().pause().unwrap();
+    let delivered = network.ordering(1).await.unwrap().delivered;
+    wait_until("it has voted", async || Ok(network.ordering(1).await?.delivered > delivered + 5)).await.unwrap();
+    network.node(3).unwrap().resume().unwrap();
 
     network.kill(RESTORED).unwrap();
     network.wipe(RESTORED).unwrap();
