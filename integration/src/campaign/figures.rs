@@ -42,6 +42,12 @@ impl Figures {
         self.0.push((name.to_owned(), value.into()));
     }
 
+    /// Replaces a condition that is not the usual one.
+    pub(super) fn amend(&mut self, name: &str, value: String) {
+        self.0.retain(|(known, _)| known != name);
+        self.note(name, value);
+    }
+
     /// Adds times: all of them while they are few, else the quantiles.
     pub fn note_times(&mut self, name: &str, times: &[Duration]) {
         let mut sorted = times.to_vec();

@@ -47,6 +47,8 @@ pub async fn upgrade(plan: &UpgradePlan) -> anyhow::Result<Figures> {
 async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures) -> anyhow::Result<()> {
     let new = binary::programs()?;
     let old = plan.from.as_deref().unwrap_or(new);
+    let timeouts = if plan.is_patient { "long" } else { "default" };
+    figures.amend("protocol", format!("{timeouts} timeouts, a checkpoint every {CHECKPOINT_INTERVAL} decisions"));
     figures.note("from", version(old)?);
     figures.note("to", version(new)?);
     begin(network, plan, old).await?;
