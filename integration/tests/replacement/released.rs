@@ -6,6 +6,7 @@ mod command_lines;
 mod libraries;
 mod networks;
 mod operations;
+mod programs;
 
 use std::path::PathBuf;
 
