@@ -5,12 +5,19 @@
 //! ```text
 //! readable, channel known        400
 //! CONFIG, ORDERER_TRANSACTION    400
-//! CONFIG_UPDATE                  crate::config_update
+//! CONFIG_UPDATE                  crate::admission::config_update
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
 //! ```
 //!
 //! What is admitted carries the config sequence under which it was judged: whoever orders it later knows what the
 //! verdict rests on. An empty envelope is one without a header, as in Fabric.
+
+pub mod authentication;
+pub(crate) mod batch_queue;
+pub mod config_update;
+pub mod order;
+pub(crate) mod pool;
+pub(crate) mod update_tracker;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,12 +28,12 @@ use fabric_channel::filters::{self, FilterReject, Unverified};
 use fabric_channel::{ChannelConfig, first_release};
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::{Envelope, EnvelopeError, canonical};
+use replica_host::stages::Stage;
 
-use crate::authentication::Moment;
-use crate::broadcast::Order;
+use crate::admission::authentication::Moment;
+use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
+use crate::admission::order::Order;
 use crate::channels::{Channel, ChannelState, Channels};
-use crate::config_update::{WrappedUpdate, wrap_update_at};
-use crate::stages::Stage;
 
 /// An identity that signs for this process, shared by all that work for it.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;

@@ -4,28 +4,32 @@
 //! durable in turn: a block that was served is at most one interval away from the disk, and can be had again from the
 //! nodes' decisions until then.
 
+pub(crate) mod config_difference;
 mod governed;
 mod level;
+pub mod room;
+pub mod traffic;
+mod trust;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io, thread};
 
 use arc_swap::ArcSwap;
+use block_store::ledger::{Ledger, LedgerError};
+use block_store::tentative_blocks::TentativeBlocks;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tracing::{error, info};
 
 use self::governed::Governed;
 pub use self::level::ChannelLevel;
-use crate::config_difference::difference;
-use crate::ledger::{Ledger, LedgerError};
+use crate::channels::config_difference::difference;
+use crate::channels::room::Room;
+use crate::channels::traffic::ChannelTraffic;
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL};
-use crate::room::Room;
-use crate::stages::Stage;
-use crate::tentative_blocks::TentativeBlocks;
-use crate::traffic::ChannelTraffic;
 
 /// All channels of this process. Clones share them.
 #[derive(Clone, Debug)]

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+// The first release had the bounds of ledgers here.
+pub use block_store::limits::*;
+
 /// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client (contract §1.2).
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
@@ -69,10 +72,6 @@ pub const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
 /// next block. So an idle reader costs one block, or this much in smaller ones.
 pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 
-/// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them. Beyond, blocks leave in pieces that are
-/// fetched one by one.
-pub const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
-
 /// Blocks that are being read from the disk for Deliver streams at a time.
 pub const DELIVER_READS_MAX: usize = 4;
 
@@ -126,30 +125,6 @@ pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
 
-/// Encoded blocks kept in memory for each channel.
-pub const LEDGER_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Blocks that all ledgers of the process keep in memory. With many channels each has its part of this, and together they may come to
-/// twice as much.
-pub const LEDGERS_BYTES_MAX: usize = 512 * 1024 * 1024;
-
-/// Size at which a ledger begins a new segment file. A single record may be larger.
-pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Longest record of a ledger: a block that still fits a message, with room for the record's own fields.
-pub const LEDGER_RECORD_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 64 * 1024;
-
-/// Bytes of encoded blocks that wait in memory because blocks before them are missing, and how many blocks.
-pub const LEDGER_BACKLOG_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// See [`LEDGER_BACKLOG_BYTES_MAX`].
-pub const LEDGER_BACKLOG_BLOCKS_MAX: usize = 2048;
-
-/// Segment files a ledger keeps open for reading.
-pub const LEDGER_OPEN_FILES_MAX: usize = 64;
-
-/// The same for all ledgers of the process, as [`LEDGERS_BYTES_MAX`].
-pub const LEDGERS_OPEN_FILES_MAX: usize = 256;
-
 /// How often what was appended to ledgers is made durable.
 pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -158,5 +133,3 @@ const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVER
 // A block that was stored must be deliverable, whatever its signatures weigh: the head of its message is 16 bytes at
 // most.
 const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);
-// Positions inside a segment are four bytes wide.
-const _: () = assert!(LEDGER_SEGMENT_BYTES + LEDGER_RECORD_BYTES_MAX as u64 <= u32::MAX as u64);

@@ -5,15 +5,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use frontend_shim::config::Settings;
-use frontend_shim::library_pace::LibraryPace;
-use frontend_shim::printable::OneLine;
-use frontend_shim::standalone::Standalone;
-use frontend_shim::{descriptors, status};
+use frontend_shim::process::config::Settings;
+use frontend_shim::process::log::{FRONTEND_TARGETS, plain_log};
+use frontend_shim::process::standalone::Standalone;
+use frontend_shim::process::status;
 use mimalloc::MiMalloc;
+use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// Keeps the memory of a program flat that runs for months.
@@ -73,8 +72,7 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 
 async fn run(config: PathBuf) -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    let log = tracing_subscriber::fmt().fmt_fields(OneLine::default()).with_writer(std::io::stderr);
-    log.with_env_filter(filter).finish().with(LibraryPace::default()).init();
+    plain_log(filter, &[FRONTEND_TARGETS], std::io::stderr).init();
     let settings = Settings::load(&config)?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     descriptors::raise_limit();

@@ -6,8 +6,8 @@ mod spinning;
 
 use std::time::Duration;
 
-use frontend_shim::stages::{Stage, StageFigures, StageReport, time_every_visit};
 use futures::stream::{self, StreamExt as _};
+use replica_host::stages::{Stage, StageFigures, StageReport, time_every_visit};
 use spinning::spin;
 use tokio::sync::Mutex;
 

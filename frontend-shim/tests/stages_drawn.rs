@@ -5,7 +5,7 @@ mod spinning;
 
 use std::time::Duration;
 
-use frontend_shim::stages::{Stage, StageReport};
+use replica_host::stages::{Stage, StageReport};
 use spinning::spin;
 
 /// Visits that alternate, for no pattern may hide one kind from the clock.

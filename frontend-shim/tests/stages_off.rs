@@ -1,7 +1,7 @@
 //! Stages that are switched off: a process of its own, for that cannot be undone.
 #![allow(clippy::unwrap_used)]
 
-use frontend_shim::stages::{Stage, StageReport, switch_off, time_every_visit};
+use replica_host::stages::{Stage, StageReport, switch_off, time_every_visit};
 
 #[test]
 fn what_is_entered_after_switching_off_is_not_counted_and_what_was_entered_before_is_left_in_order() {

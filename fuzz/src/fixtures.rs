@@ -7,12 +7,12 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
-use frontend_shim::group_settings::{GroupSettings, WrittenSettings};
 use mod_smart::{
     Client, FrontendId, GroupId, InstanceId, Keyring, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId,
     Signature, Signer, View,
 };
 use prost::Message as _;
+use replica_host::settings::{GroupSettings, WrittenSettings};
 
 /// The ordering group of all targets.
 pub const GROUP: GroupId = GroupId([7; 32]);

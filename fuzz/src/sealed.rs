@@ -1,7 +1,7 @@
 //! Files with right checksums around whatever they hold, so that mutations reach the decoders behind the checksums.
 //!
-//! The formats are those in the documentation of `orderer_node::journal`, its checkpoints and credentials, and
-//! `frontend_shim::ledger`. Marks and salts, which are random there, are fixed here.
+//! The formats are those in the documentation of `replica_host::journal`, its checkpoints and credentials, and
+//! `block_store::ledger`. Marks and salts, which are random there, are fixed here.
 
 use crate::fixtures::GROUP;
 

@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, bail};
 use fabric_channel::GenesisProfile;
-use frontend_shim::group_settings::WrittenSettings;
+use replica_host::settings::WrittenSettings;
 use tempfile::TempDir;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 

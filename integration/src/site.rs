@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use block_store::ledger::Heights;
 use bytes::Bytes;
-use frontend_shim::ledger::Heights;
-use frontend_shim::status::StatusReport;
+use frontend_shim::process::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
-use orderer_node::status::OrderingReport;
+use orderer_node::operations::status::OrderingReport;
 
 use crate::verifier::Verifier;
 
@@ -99,7 +99,7 @@ impl Site {
     /// It does not answer in time.
     pub async fn status(&self, id: NodeId) -> anyhow::Result<StatusReport> {
         let socket = self.status_socket(id)?;
-        let answer = tokio::time::timeout(Duration::from_secs(5), frontend_shim::status::fetch(socket)).await;
+        let answer = tokio::time::timeout(Duration::from_secs(5), frontend_shim::process::status::fetch(socket)).await;
         Ok(answer.with_context(|| format!("node {id} does not answer on {}", socket.display()))??)
     }
 

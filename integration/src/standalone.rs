@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context as _;
-use frontend_shim::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::status::StatusReport;
+use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
+use frontend_shim::process::status::StatusReport;
 use orderer_node::client::Endpoint;
 use tempfile::TempDir;
 
@@ -106,7 +106,7 @@ impl StandaloneFrontend {
     /// # Errors
     /// It does not answer.
     pub async fn status(&self) -> anyhow::Result<StatusReport> {
-        Ok(frontend_shim::status::fetch(&self.file("status.sock")).await?)
+        Ok(frontend_shim::process::status::fetch(&self.file("status.sock")).await?)
     }
 
     /// Does it take envelopes, under a configuration of at least this sequence?

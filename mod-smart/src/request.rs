@@ -89,3 +89,6 @@ fn parse(bytes: Bytes) -> Result<(Request, Signature), CodecError> {
 fn preimage(group: GroupId, digest: Digest) -> Vec<u8> {
     Domain::Request.preimage(group, &[&digest.0])
 }
+
+/// No request has this number. What answers it says which sessions are open: from the one on that it names.
+pub const NO_REQUEST: crate::id::Sequence = crate::id::Sequence(0);

@@ -1,6 +1,6 @@
 //! The configuration of a node, in two stages: what was written ([`Written`], private), and what it means ([`Resolved`]).
 //!
-//! This is the form of the `orderer-node` binary, a TOML file. [`crate::orderer_yaml`] reads Fabric's form; both give a
+//! This is the form of the `orderer-node` binary, a TOML file. [`crate::config::orderer_yaml`] reads Fabric's form; both give a
 //! [`Resolved`].
 //!
 //! Everything that can be wrong with the file itself is said before the first socket opens: an unknown key with its line
@@ -19,8 +19,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::group_settings::GroupSettings;
 use mod_smart::Limits;
+use replica_host::journal::Durability;
+use replica_host::settings::GroupSettings;
 use serde::Deserialize;
 
 pub(crate) use self::contradiction::{Contradiction, check_limits, check_sockets};
@@ -33,7 +34,6 @@ pub use self::services::{
     Authentication, GrpcLimits, HttpListener, Keepalive, MetricsProvider, Participation, Statsd, StatsdNetwork,
     Throttling,
 };
-use crate::journal::Durability;
 
 /// What was configured: every path absolute or relative to the working directory, every address parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,9 +94,9 @@ pub struct Resolved {
     /// How long before a certificate of this node ends its end is warned of.
     pub certificate_expiry_warning: Duration,
     /// What to log: in the syntax of `tracing-subscriber`'s `EnvFilter` if it comes from TOML, in Fabric's
-    /// ([`crate::logging`]) if it comes from `orderer.yaml`.
+    /// ([`crate::operations::logging`]) if it comes from `orderer.yaml`.
     pub log: String,
-    /// How a line of the log looks, as [`crate::logging`] says; empty for Fabric's own shape.
+    /// How a line of the log looks, as [`crate::operations::logging`] says; empty for Fabric's own shape.
     pub log_format: String,
 }
 
@@ -474,6 +474,7 @@ fn default_log() -> String {
     "info".to_owned()
 }
 
+pub mod orderer_yaml;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

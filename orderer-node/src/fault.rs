@@ -4,24 +4,22 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
+use block_store::ledger::LedgerError;
 use fabric_proto::ChannelId;
-use frontend_shim::ledger::LedgerError;
 use frontend_shim::release::is_unknown_format;
 use mod_smart::InstanceId;
 use mod_smart::replica::RecoveryError;
-use tokio::sync::mpsc;
+use replica_host::HostFault;
+use replica_host::journal::JournalError;
 
-use crate::checkpoint::CheckpointError;
-use crate::credential_store::CredentialError;
-use crate::disk_thread::DiskFault;
-use crate::journal::JournalError;
+use crate::sessions::credential_store::CredentialError;
 
 /// Why a node cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// The journal.
+    /// The journal, a checkpoint or a task of a replica.
     #[error(transparent)]
-    Disk(#[from] DiskFault),
+    Host(#[from] HostFault),
     /// A ledger.
     #[error("ledger: {0}")]
     Ledger(#[from] LedgerError),
@@ -34,12 +32,6 @@ pub enum Fault {
         #[source]
         error: Arc<LedgerError>,
     },
-    /// A checkpoint.
-    #[error("checkpoint: {0}")]
-    Checkpoint(#[from] CheckpointError),
-    /// The journal could not be truncated.
-    #[error("journal: {0}")]
-    Journal(#[from] JournalError),
     /// A state that a quorum signed cannot be read here: this program is not the one that wrote it.
     #[error("the state of the others cannot be restored: {0}")]
     State(#[from] blockcutter::RestoreError),
@@ -65,11 +57,6 @@ pub enum Fault {
         /// The channel.
         channel: String,
     },
-    /// The others know of a vote of this replica that its journal does not hold.
-    #[error(
-        "this replica has voted in instance {0} and does not know of it: its data folder is an older copy or runs twice, or its disk lost what it had said to be written. It begins again like one that lost its disk"
-    )]
-    Forgotten(InstanceId),
     /// The group goes on by rules that this release does not have.
     #[error(
         "its ordering group goes on at level {0}, and this release executes levels up to {highest}: start a release with level {0}, which goes on from here",
@@ -126,29 +113,16 @@ fn is_lack_of_room(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-/// Where faults are reported. The first one counts.
-#[derive(Clone, Debug)]
-pub struct Faults(mpsc::Sender<Fault>);
-
-impl Faults {
-    /// A place to report to, and where the reports come out.
-    #[must_use]
-    pub fn channel() -> (Self, mpsc::Receiver<Fault>) {
-        let (sender, receiver) = mpsc::channel(1);
-        (Self(sender), receiver)
-    }
-
-    /// Reports a fault. Later ones are dropped: the node is stopping.
-    pub fn report(&self, fault: Fault) {
-        // Full means that one was reported before; closed, that the node is ending.
-        drop(self.0.try_send(fault));
-    }
-}
+/// Where the faults of this node are reported.
+pub type Faults = replica_host::Faults<Fault>;
 
 #[cfg(test)]
 mod tests {
+    use replica_host::checkpoint::CheckpointError;
+    use replica_host::disk::DiskError;
+    use replica_host::replica::disk_thread::DiskFault;
+
     use super::*;
-    use crate::disk::DiskError;
 
     #[test]
     fn a_full_disk_is_told_from_a_broken_one_however_deep_it_lies() {
@@ -163,11 +137,11 @@ mod tests {
             Fault::Unsynced { channel, error: Arc::new(ledger(number)) }
         };
         for (number, is_lack) in [(ENOSPC, true), (EDQUOT, true), (EFBIG, true), (EIO, false)] {
-            let journal = Fault::from(DiskFault::Journal(JournalError::Disk(disk(number))));
+            let journal = Fault::Host(DiskFault::Journal(JournalError::Disk(disk(number))).into());
             assert_eq!(journal.is_lack_of_room(), is_lack, "{journal}");
             assert_eq!(Fault::from(ledger(number)).is_lack_of_room(), is_lack);
             assert_eq!(unsynced(number).is_lack_of_room(), is_lack);
-            assert_eq!(Fault::from(CheckpointError::Disk(disk(number))).is_lack_of_room(), is_lack);
+            assert_eq!(Fault::Host(CheckpointError::Disk(disk(number)).into()).is_lack_of_room(), is_lack);
             assert_eq!(Fault::from(CredentialError::Disk(disk(number))).is_lack_of_room(), is_lack);
         }
         assert!(!Fault::Ended("signing").is_lack_of_room());

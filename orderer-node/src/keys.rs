@@ -1,27 +1,21 @@
-//! Who this node is, and whom it believes.
+//! The keys that this node accepts, by the rules of Fabric's channels.
 //!
-//! One private key speaks for a node on a channel: the enrolment key of its [`LocalMsp`] (type BFT), or the key of its
-//! server TLS certificate (type etcdraft). It signs in Fabric's form, see [`SigningKey`]. Votes are signed with a
-//! [`VoteKey`] derived from it, and a [`VoteBinding`] under the key that the channel configuration names ties the two
-//! together. [`NodeKeyring`] holds the bindings that were checked, and lets frontends in; the core asks it about every vote
-//! and every request. Contract 7.2, 7.5, 9.2.
+//! One private key stands for a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
+//! server TLS certificate (type etcdraft). The channel configuration pins it, and the vote key is derived from it
+//! ([`replica_host::keys`]). [`NodeKeyring`] adds which frontends are admitted and which levels the members consent to.
+//! Contract 7.2, 7.5, 9.2.
 
 mod frontend_door;
 mod frontends;
 mod keyring;
 mod levels;
-mod local_msp;
-mod signing;
 #[cfg(test)]
 pub(crate) mod test_authority;
-mod vote;
-mod vote_binding;
 
-pub(crate) use self::levels::{LevelNotice, Levels};
 pub use frontend_door::AdmitError;
+pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
+pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
-pub use keyring::{BindError, NodeKeyring};
-pub use local_msp::{KeyError, LocalMsp};
-pub use signing::{SigningIdentity, SigningKey, SigningKeyError};
-pub use vote::{VoteKey, VotePublicKey};
-pub use vote_binding::{BindingReject, VoteBinding};
+pub use keyring::NodeKeyring;
+pub(crate) use levels::LevelNotice;
+pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};

@@ -5,15 +5,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
-use frontend_shim::descriptors;
-use frontend_shim::library_pace::LibraryPace;
-use frontend_shim::printable::OneLine;
+use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
 use orderer_node::config::Config;
-use orderer_node::operations::FixedLogSpec;
-use orderer_node::{dev, error_text, programs, status};
+use orderer_node::operations::logging::names::TARGETS;
+use orderer_node::operations::{FixedLogSpec, status};
+use orderer_node::{dev, error_text, programs};
+use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// Keeps the memory of a program flat that runs for months.
@@ -80,8 +79,7 @@ fn main() -> ExitCode {
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     let config = Config::load(config)?;
     let filter = EnvFilter::try_new(&config.log)?;
-    let log = tracing_subscriber::fmt().fmt_fields(OneLine::default()).with_writer(std::io::stderr).with_ansi(false);
-    log.with_env_filter(filter).finish().with(LibraryPace::default()).init();
+    plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
     run(programs::node(config, log))
 }
@@ -91,13 +89,13 @@ fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
 }
 
 async fn hand_over(to: u32, socket: PathBuf) -> anyhow::Result<()> {
-    let asked = frontend_shim::status::order(&socket, &format!("/hand-over/{to}")).await?;
+    let asked = frontend_shim::process::status::order(&socket, &format!("/hand-over/{to}")).await?;
     println!("{}", asked.map_err(anyhow::Error::msg)?);
     Ok(())
 }
 
 async fn show_status(socket: PathBuf, json: bool) -> anyhow::Result<()> {
-    let report = frontend_shim::status::fetch(&socket).await?;
+    let report = frontend_shim::process::status::fetch(&socket).await?;
     match json {
         true => println!("{}", serde_json::to_string_pretty(&report)?),
         false => print!("{}", status::text(&report)),

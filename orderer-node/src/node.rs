@@ -9,43 +9,42 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::Service;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
-use frontend_shim::deliver::ClientConnection;
-use frontend_shim::descriptors;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::links::router::Router;
+use frontend_shim::process::status::Counters;
 use frontend_shim::release::Stamp;
-use frontend_shim::router::Router;
-use frontend_shim::service::Service;
-use frontend_shim::stages::{self, Stage};
-use frontend_shim::status::Counters;
-use frontend_shim::tls::{self, ClientAuth};
-use frontend_shim::tls_identity::TlsIdentity;
-use frontend_shim::trusted_clients::TrustedClients;
+use replica_host::log::pace::LogPace;
+use replica_host::mesh::MeshDoor;
+use replica_host::net::descriptors;
+use replica_host::net::listener::{
+    Accepted, Door, Doors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX,
+    Security, Standing, door, judging_door,
+};
+use replica_host::stages::{self, Stage};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::trusted_clients::TrustedClients;
+use replica_host::tls::{self, ClientAuth};
+use replica_host::work_pool::WorkPool;
 use rustls_pki_types::CertificateDer;
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::administration::Administration;
+use crate::channels::administration::Administration;
+use crate::channels::participation::JoinError;
+use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
 use crate::fault::{Fault, Faults, is_of_later_release};
-use crate::hand_over;
-use crate::keys::{LocalMsp, SigningKey};
-use crate::listener::{
-    Accepted, Door, Doors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX,
-    Security, Standing, door, judging_door,
-};
-use crate::log_pace::LogPace;
-use crate::mesh::MeshDoor;
-use crate::operations::{LogSpec, WatchedCertificate};
-use crate::participation::JoinError;
-use crate::registrar::{HostingSetup, Registrar, RegistrarSetup};
-use crate::room::Disks;
-use crate::sessions::{self, Caller, SessionEnd};
-use crate::status::NodeStatus;
+use crate::operations::disk_space::Disks;
+use crate::operations::status::NodeStatus;
+use crate::operations::{LogSpec, WatchedCertificate, hand_over};
+use crate::sessions::{self, Caller, SessionEnd, visitors};
 use crate::stop_signals::{StopSignals, Terminal};
-use crate::visitors;
-use crate::work_pool::WorkPool;
 
 /// Runs a node until it is told to stop or can no longer go on.
 ///
@@ -245,7 +244,7 @@ impl Node {
             // One of them is never busy with large work.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
             hear: WorkPool::start("hear", threads(), HEAR_JOBS_MAX)?,
-            sign: WorkPool::start("sign", threads(), crate::signer::BLOCKS_SIGNING_MAX)?,
+            sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
             mesh_door: mesh_door.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
             faults,
@@ -390,7 +389,7 @@ fn threads() -> usize {
 }
 
 /// Blocks fetched from others that may be in the pool that checks them, or on their way out of it. What clients send there has bounds of its
-/// own: [`crate::work_pool::ClientWork`].
+/// own: [`replica_host::work_pool::ClientWork`].
 const VERIFY_JOBS_MAX: usize = 1024;
 
 /// The same for messages of other members.

@@ -4,13 +4,19 @@
 //! does not ask pays nothing. `/healthz`, `/readyz` and `/version` are open to everybody, for probes have no certificates; the
 //! rest wants a client certificate where there is TLS.
 
+pub mod disk_space;
+pub mod hand_over;
 mod health;
+pub mod http_server;
+pub mod logging;
 mod metrics;
 mod page;
 mod report;
 mod routes;
 mod snapshot;
 mod statsd;
+pub mod status;
+pub mod version;
 
 use std::sync::Arc;
 
@@ -24,8 +30,8 @@ pub use self::snapshot::{
     ConsenterCertificate, DiskSpace, NodeObserver, Observed, ProcessFigures, Snapshot, Surroundings, WatchedCertificate,
 };
 pub use self::statsd::push;
-use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
-use crate::logging::LogCounts;
+use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
+use crate::operations::logging::LogCounts;
 
 /// What is logged, and how to change it while the node runs. The syntax is Fabric's: `info:orderer.consensus=debug`.
 pub trait LogSpec: Send + Sync + 'static {
@@ -44,7 +50,7 @@ pub trait LogSpec: Send + Sync + 'static {
     }
 }
 
-impl LogSpec for crate::logging::LogControl {
+impl LogSpec for crate::operations::logging::LogControl {
     fn spec(&self) -> String {
         Self::spec(self)
     }

@@ -7,43 +7,49 @@
 //! be behind others. One that loses its right ends the whole session, which is the only way to say why that frontends of every version
 //! understand; the frontend comes back at once for what is left to it.
 
+pub mod credential_store;
 mod intake;
+#[cfg(test)]
+mod load_tests;
 mod newest_config;
 mod pusher;
 pub(crate) mod rights;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod visitors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::group::OrderingGroup;
 use blockcutter::Objection;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::directory::Directory;
-use frontend_shim::frame::{Bodies, CHANNELS_MAX, Hello, Opened, ToFrontend, ToNode, VERSION, Welcome};
-use frontend_shim::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
-use frontend_shim::group::OrderingGroup;
-use frontend_shim::group_terms::GroupTerms;
-use frontend_shim::keys::Credential;
-use frontend_shim::release::{FIRST_NOTICE, Notice, RELEASE_NOTICE};
-use frontend_shim::stages::Stage;
-use frontend_shim::tls::Spki;
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, ToFrontend, ToNode, VERSION, Welcome};
+use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::{Event, FrontendId, GroupId, ReplicaId, View};
+use replica_host::keys::frontend::Credential;
+use replica_host::net::directory::Directory;
+use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use replica_host::replica::waiting_room::WaitingRoom;
+use replica_host::settings::handshake::GroupTerms;
+use replica_host::stages::Stage;
+use replica_host::tls::Spki;
+use replica_host::work_pool::{ClientWork, WorkPool};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::block_catch_up::door;
-use crate::credential_store::CredentialStore;
+use crate::channels::catch_up::door;
+use crate::execution::joined::{JoinedChannel, JoinedChannels};
+use crate::execution::signer::BlockSigner;
+use crate::execution::validator::BodyJudge;
 use crate::fault::Faults;
-use crate::joined::{JoinedChannel, JoinedChannels};
-use crate::judge::{BodyJudge, WaitingRoom};
 use crate::keys::NodeKeyring;
-use crate::signer::BlockSigner;
-use crate::work_pool::{ClientWork, WorkPool};
+use crate::sessions::credential_store::CredentialStore;
 use intake::{NotTaken, Sender};
 pub use newest_config::NewestConfig;
 use pusher::Pusher;

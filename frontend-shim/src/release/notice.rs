@@ -7,13 +7,9 @@ use blockcutter::{Level, shared};
 use bytes::Bytes;
 use mod_smart::Limits;
 use mod_smart::codec::{CodecError, Reader, Writer};
+use replica_host::net::framing::{encode_frame, small_bytes};
 
 use super::VERSION;
-use crate::frame::small_bytes;
-use crate::framing::encode_frame;
-
-/// Frames of this kind and all above it are notices, in either direction.
-pub const FIRST_NOTICE: u8 = 128;
 
 /// The kind of a [`Notice`].
 pub const RELEASE_NOTICE: u8 = 129;

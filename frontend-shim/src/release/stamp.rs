@@ -5,10 +5,10 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use replica_host::disk::{DirDisk, Disk as _};
 use serde::{Deserialize, Serialize};
 
 use super::VERSION;
-use crate::disk::{DirDisk, Disk as _};
 
 /// What a data folder says about who wrote it.
 #[derive(Debug)]

@@ -11,13 +11,13 @@ use fabric_proto::common::{
     Block, ChannelHeader, Config, ConfigEnvelope, Header, HeaderType, Payload, SignatureHeader, Status,
 };
 use fabric_proto::orderer::{BatchSize, ConsensusType, consensus_type};
-use frontend_shim::broadcast::{Order, SubmitError};
+use frontend_shim::admission::order::{Order, SubmitError};
+use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::BROADCAST_PATH;
 use frontend_shim::channels::{Channel, ChannelState};
-use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
-use frontend_shim::deliver::ClientConnection;
 use frontend_shim::limits::{BROADCAST_OUTSTANDING_MAX, MESSAGE_BYTES_MAX};
-use frontend_shim::service::BROADCAST_PATH;
-use frontend_shim::status::{self, StatusReport};
+use frontend_shim::process::status::{self, StatusReport};
 use futures::StreamExt;
 use futures::future::join_all;
 use http_body_util::{BodyExt, Full};

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use frontend_shim::frame::{Bodies, Opened, Push, ToFrontend, ToNode, VERSION, Welcome, body_source};
-use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
-use frontend_shim::ledger::Ledger;
-use frontend_shim::node_limits::{WINDOW_BLOCKS_MAX, WINDOW_BYTES};
+use block_store::ledger::Ledger;
+use frontend_client::limits::{WINDOW_BLOCKS_MAX, WINDOW_BYTES};
+use frontend_client::message::{Bodies, Push, body_source};
+use frontend_shim::links::frame::{Opened, ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::{FrontendId, ReplicaId};
+use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 

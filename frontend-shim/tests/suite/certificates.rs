@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use block_store::certificate::{CertificateJudge, Verdict};
 use fabric_proto::common::{Block, Metadata};
 use fabric_proto::metadata::parse_signatures_slot;
-use frontend_shim::certificate::{CertificateJudge, Verdict};
-use frontend_shim::frame::{Bodies, ToFrontend};
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::ToFrontend;
 use prost::Message as _;
 
 use crate::network::{Network, eventually};

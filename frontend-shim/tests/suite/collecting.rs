@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::block::header_hash;
+use frontend_client::message::{Bodies, Push};
 use frontend_shim::channels::{ChannelState, Channels};
-use frontend_shim::counters::NodeCounters;
-use frontend_shim::frame::{Bodies, Push, ToNode};
+use frontend_shim::links::counters::NodeCounters;
+use frontend_shim::links::frame::ToNode;
 use prost::Message as _;
 
 use crate::network::world::World;

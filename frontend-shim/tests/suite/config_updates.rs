@@ -11,9 +11,9 @@ use fabric_proto::common::{
     ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, HeaderType, SignaturePolicy, SignaturePolicyEnvelope, Status,
 };
 use fabric_proto::orderer::{BatchSize, BatchTimeout};
-use frontend_shim::broadcast::Order;
+use frontend_shim::admission::order::Order;
+use frontend_shim::api::client::broadcast_response;
 use frontend_shim::channels::Channel;
-use frontend_shim::client::broadcast_response;
 use frontend_shim::limits::UPDATES_BYTES_MAX;
 use futures::StreamExt as _;
 use prost::Message;
@@ -233,7 +233,7 @@ async fn an_update_that_two_orderers_wrapped_is_not_ordered_twice() {
 #[tokio::test]
 async fn an_identity_that_may_not_write_signs_nothing_that_is_taken() {
     let (mut server, sequencer) = world().await;
-    let stranger = frontend_shim::signing::SigningIdentity::new(
+    let stranger = frontend_shim::identity::signing::SigningIdentity::new(
         "NobodyMSP",
         orderer().certificate().clone(),
         orderer().key().clone(),

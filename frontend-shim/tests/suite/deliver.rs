@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
 use fabric_proto::common::{Block, ChannelHeader, Header, Payload, SignatureHeader, Status};
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
+use frontend_shim::api::deliver::{ClientConnection, TlsBinding};
+use frontend_shim::api::service::ServiceLimits;
 use frontend_shim::channels::ChannelState;
-use frontend_shim::deliver::{ClientConnection, TlsBinding};
-use frontend_shim::ledger::LedgerOptions;
-use frontend_shim::service::ServiceLimits;
 use futures::future::join_all;
 use prost::Message;
 

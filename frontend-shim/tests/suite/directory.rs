@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use fabric_channel::authoring::edit::{ConsenterEdit, ConsenterSelector, replace_consenter};
 use fabric_channel::{Bundle, ChannelConfig};
-use frontend_shim::directory::{Contact, Directory};
-use frontend_shim::tls::{self, ALPN_MESH, ClientAuth, Spki, server_config};
-use frontend_shim::tls_identity::TlsIdentity;
 use mod_smart::ReplicaId;
+use replica_host::net::directory::{Contact, Directory};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ALPN_MESH, ClientAuth, Spki, server_config};
 use tokio::net::TcpListener;
 
 use crate::network::Network;

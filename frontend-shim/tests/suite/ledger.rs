@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use block_store::ledger::{Heights, Ledger, LedgerError, LedgerOptions, Missing, Tip};
 use bytes::Bytes;
 use fabric_proto::common::Block;
-use frontend_shim::disk::MemDisk;
-use frontend_shim::ledger::{Heights, Ledger, LedgerError, LedgerOptions, Missing, Tip};
 use prost::Message;
+use replica_host::disk::MemDisk;
 use tempfile::TempDir;
 
 use crate::chain::{self, REAL, bare, fill, follow, grow, made_slot0, real, slot0};

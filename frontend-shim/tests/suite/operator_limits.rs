@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fabric_proto::common::{HeaderType, Status};
-use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
-use frontend_shim::deliver::ClientConnection;
-use frontend_shim::service::{Throttling, TransportLimits};
+use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::{Throttling, TransportLimits};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use tonic::Code;
 

@@ -12,11 +12,12 @@ use fabric_proto::common::{
     Block, BlockData, BlockHeader, ChannelHeader, Envelope, Header, HeaderType, Payload, Status,
 };
 use fabric_proto::metadata::block_metadata;
-use fabric_proto::orderer::{ConsensusType, SeekInfo, consensus_type::State};
-use frontend_shim::authentication::{Authentication, Clock};
+use fabric_proto::orderer::consensus_type::State;
+use fabric_proto::orderer::{ConsensusType, SeekInfo};
+use frontend_shim::admission::authentication::{Authentication, Clock};
+use frontend_shim::api::client::AtomicBroadcastClient;
 use frontend_shim::channels::Channel;
-use frontend_shim::client::AtomicBroadcastClient;
-use frontend_shim::signing::SigningIdentity;
+use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
 
 use crate::chain::{self, CHANNEL, grow, orderer, signed, writer};
@@ -261,7 +262,7 @@ async fn an_expired_creator_is_refused_by_broadcast_unless_the_operator_takes_it
         let envelopes = server::envelopes(vec![envelope.clone()]);
         let mut answers = server.tcp_client().await.broadcast(envelopes).await.unwrap();
         let answer = answers.message().await.unwrap().unwrap();
-        let answer = frontend_shim::client::broadcast_response(answer).unwrap();
+        let answer = frontend_shim::api::client::broadcast_response(answer).unwrap();
         (answer.status(), answer.info)
     };
     assert_eq!(answer(&server).await, (Status::BadRequest, "broadcast client identity expired".to_owned()));

@@ -6,15 +6,18 @@ use std::time::{Duration, Instant};
 use blockcutter::Command;
 use blockcutter::command::decode;
 use bytes::Bytes;
-use frontend_shim::broadcast::{Order, Submit as _, SubmitError};
+use frontend_client::limits::SUBMITTED_BYTES_MAX;
+use frontend_client::message::Bodies;
+use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
 use frontend_shim::channels::ChannelState;
-use frontend_shim::directory::Directory;
-use frontend_shim::frame::{Bodies, Opened, ToFrontend, ToNode};
-use frontend_shim::frontend::{Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
-use frontend_shim::keys::verify_frontend;
-use frontend_shim::node_limits::SUBMITTED_BYTES_MAX;
-use frontend_shim::tls::{self, ALPN_FRONTEND, ClientAuth, Spki, peer_spki, server_config};
+use frontend_shim::links::frame::{Opened, ToFrontend, ToNode};
+use frontend_shim::links::frontend::{
+    Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
+};
 use mod_smart::{Answer, Client, Keyring, ReplicaId, Request, Sealed, Signature};
+use replica_host::keys::frontend::verify_frontend;
+use replica_host::net::directory::Directory;
+use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, Spki, peer_spki, server_config};
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -262,7 +265,7 @@ async fn a_silent_or_slow_node_holds_nobody_up() {
 
 struct Listening {
     listener: TcpListener,
-    identity: frontend_shim::tls_identity::TlsIdentity,
+    identity: replica_host::tls::identity::TlsIdentity,
 }
 
 impl Listening {

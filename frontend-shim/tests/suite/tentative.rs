@@ -1,10 +1,11 @@
 //! Blocks that nodes sign before they are decided: final by a quorum of one regency, at a frontend of its own and at one in a node.
 
+use block_store::tentative_blocks::TentativeBlock;
 use fabric_proto::block::header_hash;
 use fabric_proto::common::{BlockHeader, MetadataSignature};
-use frontend_shim::certainty::Certainty;
-use frontend_shim::frame::{Bodies, Push, ToFrontend};
-use frontend_shim::tentative_blocks::TentativeBlock;
+use frontend_client::finality::Certainty;
+use frontend_client::message::{Bodies, Push};
+use frontend_shim::links::frame::ToFrontend;
 use mod_smart::Regency;
 use prost::Message as _;
 
@@ -22,7 +23,7 @@ impl World {
         self.send(replica, push).await;
     }
 
-    fn grievances(&self) -> u64 {
+    fn misbehaviour_counts(&self) -> u64 {
         let nodes = self.frontend.counters().nodes;
         nodes
             .iter()
@@ -47,7 +48,7 @@ async fn a_quorum_of_one_regency_makes_a_block_final_before_anybody_is_sure() {
         world.push_as(replica, Certainty::Decided, &chain[0]).await;
     }
     world.stays(3).await;
-    assert_eq!(world.grievances(), 0);
+    assert_eq!(world.misbehaviour_counts(), 0);
 }
 
 #[tokio::test]
@@ -61,7 +62,7 @@ async fn signatures_of_two_regencies_do_not_add_up_until_somebody_is_sure() {
     world.push_as(2, Certainty::Decided, &block).await;
     world.reaches(2).await;
     world.verify(1);
-    assert_eq!(world.grievances(), 0);
+    assert_eq!(world.misbehaviour_counts(), 0);
 }
 
 #[tokio::test]
@@ -79,7 +80,7 @@ async fn a_block_that_is_taken_back_gives_way_to_the_one_of_the_next_regency() {
     world.verify(1);
     let stored = world.ledger().read(1).unwrap().unwrap();
     assert_eq!(stored.header.data_hash, right.data_hash.to_vec());
-    assert_eq!(world.grievances(), 0, "nobody has lied");
+    assert_eq!(world.misbehaviour_counts(), 0, "nobody has lied");
 }
 
 #[tokio::test]

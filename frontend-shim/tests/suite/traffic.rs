@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::common::{HeaderType, Status};
-use frontend_shim::traffic::{TrafficSnapshot, UNKNOWN};
+use frontend_shim::channels::traffic::{TrafficSnapshot, UNKNOWN};
 use prost::Message as _;
 
 use crate::chain::{self, CHANNEL, envelope, envelope_with, signed, writer};

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{HeaderType, Status};
-use frontend_shim::broadcast::{Order, Submit, SubmitError};
-use frontend_shim::client::{AtomicBroadcastClient, broadcast_response};
-use frontend_shim::deliver::ClientConnection;
-use frontend_shim::ledger::LedgerOptions;
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::ServiceLimits;
 use frontend_shim::limits::{DELIVER_BYTES_IN_FLIGHT, MESSAGE_BYTES_MAX};
-use frontend_shim::service::ServiceLimits;
 use futures::future::{BoxFuture, join_all};
 use tonic::Streaming;
 

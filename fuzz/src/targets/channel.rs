@@ -1,12 +1,12 @@
 //! What a channel's configuration says: the block, its parts, and the identities in it.
 
+use block_store::group::ordering_group;
 use blockcutter::config_block::ConfigBlock;
 use bytes::Bytes;
 use fabric_channel::{BftOptions, BlockVerifier, Certificate, ChannelConfig, SignaturePolicy, go_duration, serialise};
 use fabric_proto::Envelope;
 use fabric_proto::common::{Config, ConfigEnvelope, ConfigGroup, Policy};
 use fabric_proto::msp::SerializedIdentity;
-use frontend_shim::group::ordering_group;
 use prost::Message as _;
 
 use crate::fixtures::{CHAIN, CONFIG as REAL, ENVELOPE, RAFT_GENESIS, block};

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use mod_smart::checkpoint::join_state;
 use mod_smart::codec::{Reader, Writer};
 use mod_smart::{InstanceId, Manifest, StableCheckpoint};
-use orderer_node::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, Origin};
-use orderer_node::credential_store::CredentialStore;
-use orderer_node::disk::{Disk as _, MemDisk};
 use orderer_node::keys::NodeKeyring;
+use orderer_node::sessions::credential_store::CredentialStore;
+use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, Origin};
+use replica_host::disk::{Disk as _, MemDisk};
 
 use super::journal::size;
 use super::mesh::{credential, keyring};
@@ -232,7 +232,7 @@ const STABLE: &str = "stable";
 const HEAD_BYTES: usize = 64;
 
 /// The file of credentials without its checksum.
-fn credential_body(credentials: &[frontend_shim::keys::Credential]) -> Vec<u8> {
+fn credential_body(credentials: &[replica_host::keys::frontend::Credential]) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.raw(b"frontds1");
     writer.raw(&GROUP.0);

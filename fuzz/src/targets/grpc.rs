@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
+use block_store::ledger::Ledger;
 use blockcutter::{Command, Verification, command, judge};
 use bytes::Bytes;
 use fabric_proto::common::HeaderType;
@@ -12,15 +13,14 @@ use fabric_proto::orderer::{
     BroadcastResponse, DeliverResponse, SeekInfo, SeekNewest, SeekOldest, SeekPosition, SeekSpecified,
 };
 use fabric_proto::{ChannelId, metadata};
+use frontend_shim::admission::authentication::Moment;
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
 use frontend_shim::admission::{Admissible, Admitted, Rules, judge_all};
-use frontend_shim::authentication::Moment;
-use frontend_shim::broadcast::{Order, Submit, SubmitError};
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, Service};
 use frontend_shim::channels::{ChannelState, Channels};
-use frontend_shim::deliver::ClientConnection;
-use frontend_shim::ledger::Ledger;
 use frontend_shim::limits::MESSAGE_BYTES_MAX;
-use frontend_shim::service::{BROADCAST_PATH, DELIVER_PATH, Service};
-use frontend_shim::status::Counters;
+use frontend_shim::process::status::Counters;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};

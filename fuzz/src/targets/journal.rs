@@ -7,9 +7,9 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use mod_smart::{InstanceId, Record};
-use orderer_node::disk::{Disk as _, MemDisk};
-use orderer_node::journal::limits::RECORD_BYTES_MAX;
-use orderer_node::journal::{Journal, JournalError, JournalOptions, Replay, set_aside};
+use replica_host::disk::{Disk as _, MemDisk};
+use replica_host::journal::limits::RECORD_BYTES_MAX;
+use replica_host::journal::{Journal, JournalError, JournalOptions, Replay, set_aside};
 
 use super::protocol::records;
 use crate::damage::{Damage, Files, scripts};

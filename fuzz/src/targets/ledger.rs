@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use block_store::fabric_ledger::FabricBlocks;
+use block_store::ledger::{Ledger, LedgerError, LedgerOptions, StoredBlock};
 use bytes::Bytes;
 use fabric_proto::common::Block;
 use fabric_proto::metadata;
-use frontend_shim::ledger::{Ledger, LedgerError, LedgerOptions, StoredBlock};
-use orderer_node::fabric_ledger::FabricBlocks;
 use prost::Message as _;
 use prost::encoding::encode_varint;
 use tempfile::TempDir;

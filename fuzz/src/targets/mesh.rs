@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use fabric_channel::{Certificate, PublicKey};
-use frontend_shim::framing::{Frame, encode_frame};
-use frontend_shim::group_terms::GroupTerms;
-use frontend_shim::keys::{Credential, FrontendKey};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_shim::identity::signing::SigningKey;
 use mod_smart::{GroupId, ReplicaId};
-use orderer_node::keys::{NodeKeyring, SigningKey, VoteBinding, VoteKey};
-use orderer_node::mesh::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
+use orderer_node::keys::NodeKeyring;
+use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::keys::{VoteBinding, VoteKey};
+use replica_host::mesh::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
+use replica_host::net::framing::{Frame, encode_frame};
+use replica_host::settings::handshake::GroupTerms;
+use replica_host::tls::identity::TlsIdentity;
 
 use crate::fixtures::{CONFIG, GROUP, settings};
 use crate::outcome::Outcome;
@@ -41,8 +43,8 @@ fn frame(input: &[u8]) -> Outcome {
     let keyring = keyring();
     match decoded {
         MeshFrame::Hello(Hello { binding, .. }) | MeshFrame::Binding(binding) => {
-            let believed = keyring.bind(&binding);
-            assert_eq!(believed.is_ok(), keyring.binding(binding.replica).is_some());
+            let believed = keyring.vote_keys().bind(&binding);
+            assert_eq!(believed.is_ok(), keyring.vote_keys().binding(binding.replica).is_some());
             Outcome::accepted(Outcome::from(believed.map(|()| "a genuine vote key")))
         }
         MeshFrame::Introduce { credential, .. } => {

@@ -4,16 +4,17 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use block_store::fetch::{Ask, GivenBlock, LINKS_MAX, Told};
+use block_store::ledger::Link;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::block_reading::{Ask, GivenBlock, LINKS_MAX, Told};
-use frontend_shim::certainty::Certainty;
-use frontend_shim::frame::{Bodies, Hello, Opened, Push, Read, RequestAnswer, ToFrontend, ToNode, VERSION, Welcome};
-use frontend_shim::framing::{Frame, FrameError, FrameReader, encode_frame};
-use frontend_shim::group_terms::GroupTerms;
-use frontend_shim::ledger::Link;
+use frontend_client::finality::Certainty;
+use frontend_client::message::{Bodies, Push, RequestAnswer};
+use frontend_shim::links::frame::{Hello, Opened, Read, ToFrontend, ToNode, VERSION, Welcome};
 use futures::FutureExt as _;
 use mod_smart::{Answer, Digest, GroupId, Regency, ReplicaId, Sequence, SessionId};
+use replica_host::net::framing::{Frame, FrameError, FrameReader, encode_frame};
+use replica_host::settings::handshake::GroupTerms;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::journal::size;

@@ -189,8 +189,9 @@ pub(super) const WINDOW_USUAL: u64 = 1;
 
 #[cfg(test)]
 mod tests {
+    use replica_host::settings::GroupSettings;
+
     use super::*;
-    use frontend_shim::group_settings::GroupSettings;
 
     #[test]
     fn the_usual_window_is_that_of_the_service() {

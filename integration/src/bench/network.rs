@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fabric_proto::ChannelId;
-use frontend_shim::status;
+use frontend_shim::process::status;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::dev::{NetworkFile, VerificationOption};

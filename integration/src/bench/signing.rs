@@ -4,7 +4,8 @@
 //! metadata's value and the signer's header, and Fabric's ECDSA over P-256 and SHA-256, by the code that a node signs with.
 
 use std::hint::black_box;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use fabric_proto::common::{BlockData, BlockHeader};
 use fabric_proto::metadata::{SignerHeader, metadata_value, signature_preimage};
-use frontend_shim::signing::SigningKey;
+use frontend_shim::identity::signing::SigningKey;
 
 /// Signatures per second of so many threads together, each over a block of `block_envelopes` envelopes of `envelope_bytes`.
 ///

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use frontend_shim::group_settings::WrittenSettings;
+use replica_host::settings::WrittenSettings;
 
 use super::absent::{AbsentPlan, absent};
 use super::figures::Figures;

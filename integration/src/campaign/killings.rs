@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use fastrand::Rng;
-use frontend_shim::group_settings::{GroupSettings, WrittenSettings};
+use replica_host::settings::{GroupSettings, WrittenSettings};
 
 use super::audit::Audit;
 use super::conduct_with;

@@ -20,11 +20,10 @@ mod upgrade;
 mod watch;
 mod wiped;
 
-use frontend_shim::group_settings::WrittenSettings;
+use replica_host::settings::WrittenSettings;
 
 use crate::material::Cutting;
 use crate::network::Network;
-
 pub use absent::{AbsentPlan, absent};
 pub use args::CampaignArgs;
 pub(crate) use audit::Audit;

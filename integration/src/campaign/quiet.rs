@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use block_store::ledger::Heights;
 use clap::Parser as _;
 use fabric_proto::ChannelId;
-use frontend_shim::ledger::Heights;
 
 use super::audit::Audit;
 use super::conduct;

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use block_store::group::{OrderingGroup, ordering_group_after};
+use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
+use frontend_client::message::Bodies;
 use frontend_shim::channels::{Channel, Channels};
-use frontend_shim::directory::Directory;
-use frontend_shim::frame::Bodies;
-use frontend_shim::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
-use frontend_shim::group::{OrderingGroup, ordering_group_after};
-use frontend_shim::ledger::{Ledger, LedgerOptions};
+use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use mod_smart::Limits;
 use prost::Message as _;
+use replica_host::net::directory::Directory;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 

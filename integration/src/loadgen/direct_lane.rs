@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{AcqRel, Release};
 use std::time::Instant;
 
-use frontend_shim::broadcast::{Order, Submit as _, SubmitError};
+use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
 use frontend_shim::channels::Channel;
-use frontend_shim::frontend::FrontendHandle;
+use frontend_shim::links::frontend::FrontendHandle;
 use futures::future::BoxFuture;
 use orderer_node::client::OUTSTANDING_MAX;
 use tokio::sync::mpsc;

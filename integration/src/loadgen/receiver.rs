@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::common::{BlockData, BlockHeader};
-use frontend_shim::ledger::Ledger;
 use orderer_node::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use prost::Message as _;
 use tokio::sync::watch;

@@ -8,12 +8,12 @@ use anyhow::{Context as _, ensure};
 use blockcutter::Verification;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::group_settings::GroupSettings;
-use frontend_shim::tls_identity::TlsIdentity;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::config::Config;
 use orderer_node::dev::{NetworkFile, NodeEntry};
-use orderer_node::journal::Durability;
+use replica_host::journal::Durability;
+use replica_host::settings::GroupSettings;
+use replica_host::tls::identity::TlsIdentity;
 use serde::Deserialize;
 
 use super::args::{LoadgenArgs, NamedProcess};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::BlockHeader;
 use fastrand::Rng;
-use frontend_shim::certainty::Certainty;
+use frontend_client::finality::Certainty;
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{GroupId, Message, ReplicaId, Request, Sealed, Signature, Signer as _, Time, View, Voters};
 

@@ -7,7 +7,7 @@ use blockcutter::{Ahead, CutBlock, CutTimers, Level, Ordering, Output, Rules, Sk
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_shim::certainty::Certainty;
+use frontend_client::finality::Certainty;
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative, Time};
 
 use super::genesis::channel;

@@ -2,8 +2,8 @@
 
 use blockcutter::Command;
 use fabric_proto::common::BlockHeader;
-use frontend_shim::certainty::Certainty;
-use frontend_shim::frame::body_source;
+use frontend_client::finality::Certainty;
+use frontend_client::message::body_source;
 use mod_smart::{Event, Message, Recipients, Signature};
 
 use super::actor::BlockPush;
@@ -94,7 +94,7 @@ impl World {
     pub fn ask(&mut self, place: Place, commands: &[Command]) {
         let node = &mut self.nodes[place];
         let (Some(process), me) = (&mut node.process, node.me) else { return };
-        let requests = process.own_requests.ask(GROUP, &Key::vote(me), commands);
+        let requests = process.own_requests.ask(GROUP, &Key::vote(me), blockcutter::command::encode(commands));
         for request in &requests {
             self.observe(&Observation::Submitted(request));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fastrand::Rng;
-use orderer_node::disk::{Disk, DiskError, DiskFile, MemDisk, Unsynced};
+use replica_host::disk::{Disk, DiskError, DiskFile, MemDisk, Unsynced};
 
 /// A disk in memory whose syncs may do nothing for a while. Clones share everything.
 #[derive(Clone, Debug, Default)]

@@ -10,19 +10,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use block_store::body::read_body;
 use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::{BlockData, BlockHeader};
-use frontend_shim::block_body::read_body;
-use frontend_shim::body_search::{BodySearch, Silence, search};
-use frontend_shim::frame::{Bodies, Push, RequestAnswer, ToNode, body_source};
-use frontend_shim::framing;
-use frontend_shim::in_flight::{Answered, InFlight, Origin};
-use frontend_shim::node_handle::NodeHandle;
-use frontend_shim::node_limits::WINDOW_BLOCKS_MAX;
-use frontend_shim::outbox::Outbox;
-use frontend_shim::pushed_blocks::PushedBlocks;
-use frontend_shim::tally::{Certified, SignatureJudge, Tally};
+use frontend_client::body_search::{BodySearch, Silence, search};
+use frontend_client::in_flight::{Answered, InFlight, Origin};
+use frontend_client::limits::WINDOW_BLOCKS_MAX;
+use frontend_client::link::Mailbox;
+use frontend_client::message::{Bodies, Push, RequestAnswer, body_source};
+use frontend_client::pushed_blocks::PushedBlocks;
+use frontend_client::tally::{Certified, SignatureJudge, Tally};
 use mod_smart::{
     Answer, Digest, FrontendId, ReplicaId, Request, RequestId, Sealed, SessionId, Signature, Time, View, Voters,
 };
@@ -40,9 +38,9 @@ pub(super) struct Frontend {
     view: View,
     /// Any moment will do: what the rules are told is how much later it is.
     began: Instant,
-    requests: InFlight<(), Key>,
+    requests: InFlight<(), Key, Mailbox>,
     /// What the rules send to each node.
-    outboxes: Vec<Arc<Outbox>>,
+    outboxes: Vec<Mailbox>,
     is_session_ended: bool,
     /// Whose link breaks next, and when.
     breaks: (usize, Time),
@@ -69,13 +67,11 @@ impl Frontend {
     /// is not held.
     pub fn new(at: usize, view: View, genesis: [u8; 32], (session, session_window): (SessionId, u64)) -> Self {
         let id = id_of(at);
-        let nodes: Vec<_> =
-            view.replicas().map(|replica| Arc::new(NodeHandle::new(replica, replica.to_string()))).collect();
-        let outboxes = nodes.iter().map(|node| node.open()).collect();
+        let outboxes: Vec<_> = view.replicas().map(|_| Mailbox::default()).collect();
         let key = Arc::new(Key::frontend(id));
         let origin = Origin { view: view.clone(), frontend: id, key, session, session_window };
         let (began, silence) = (Instant::now(), Silence::new(view.n()));
-        let mut requests = InFlight::new(origin, nodes, Arc::default());
+        let mut requests = InFlight::new(origin, outboxes.clone(), Arc::default());
         view.replicas().for_each(|replica| requests.on_connected(replica, began));
         Self {
             at,
@@ -220,12 +216,7 @@ impl Frontend {
     /// What the rules have put into the outboxes goes out.
     fn send(&self, wishes: &mut Vec<Wish>) {
         for (to, outbox) in self.view.replicas().zip(&self.outboxes) {
-            while let Some(frame) = outbox.pop() {
-                let frame = framing::Frame { kind: frame[4], payload: frame.slice(5..) };
-                if let Ok(ToNode::Submit(request)) = ToNode::decode(frame) {
-                    wishes.push(Wish::Send(to, Frame::Submit(request)));
-                }
-            }
+            wishes.extend(outbox.take().into_iter().map(|request| Wish::Send(to, Frame::Submit(request))));
         }
     }
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::ledger::{Ledger, LedgerError, LedgerOptions};
 use bytes::Bytes;
 use fabric_proto::common::{Block, BlockData};
 use fabric_proto::metadata::block_metadata;
-use frontend_shim::ledger::{Ledger, LedgerError, LedgerOptions};
 use mod_smart::Time;
 use prost::Message as _;
 

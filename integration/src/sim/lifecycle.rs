@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Event, InstanceId, Recovered, Replica, ReplicaId};
-use orderer_node::checkpoint::{CheckpointStore, Opened};
-use orderer_node::disk::Disk;
-use orderer_node::journal::{self, Journal, JournalError};
-use orderer_node::own_requests::OwnRequests;
+use replica_host::checkpoint::{CheckpointStore, Opened};
+use replica_host::disk::Disk;
+use replica_host::journal::{self, Journal, JournalError};
+use replica_host::replica::own_requests::OwnRequests;
 
 use super::application::Application;
 use super::checkers::{Observation, Standing};
@@ -319,7 +319,7 @@ impl World {
 }
 
 /// Was a checkpoint lost that the journal may have been truncated for?
-fn damaged_only(damaged: &[orderer_node::checkpoint::DamagedFile], after: InstanceId) -> bool {
+fn damaged_only(damaged: &[replica_host::checkpoint::DamagedFile], after: InstanceId) -> bool {
     !damaged.is_empty() && after.0 == 0
 }
 

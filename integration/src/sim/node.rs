@@ -7,9 +7,9 @@ use mod_smart::allowance::Allowance;
 use mod_smart::own_votes::OwnVotes;
 use mod_smart::synchronization::Claim;
 use mod_smart::{Action, Event, Message, Record, Replica, ReplicaId, Request, Sealed, Time};
-use orderer_node::checkpoint::CheckpointStore;
-use orderer_node::journal::{Journal, JournalReader};
-use orderer_node::own_requests::OwnRequests;
+use replica_host::checkpoint::CheckpointStore;
+use replica_host::journal::{Journal, JournalReader};
+use replica_host::replica::own_requests::OwnRequests;
 
 use super::actor::Actor;
 use super::application::Application;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use frontend_shim::certainty::Certainty;
+use frontend_client::finality::Certainty;
 use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, Sealed, Tentative};
-use orderer_node::checkpoint::Checkpoint;
-use orderer_node::replica_task::name_open_sessions;
+use replica_host::checkpoint::Checkpoint;
+use replica_host::replica::task::name_open_sessions;
 
 use super::checkers::{Observation, Standing};
 use super::keys::body_of;

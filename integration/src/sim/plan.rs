@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use mod_smart::limits::CLIENTS_MAX;
 use mod_smart::{FaultModel, GroupId, Limits, ReplicaId, View, Voters};
-use orderer_node::journal::JournalOptions;
+use replica_host::journal::JournalOptions;
 
 use super::actors::{self, Make};
 use super::clocks::Clocks;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use blockcutter::CutBlock;
 use bytes::Bytes;
 use mod_smart::{Answer, Digest, RequestId, StableCheckpoint, Time};
-use orderer_node::checkpoint::Checkpoint;
+use replica_host::checkpoint::Checkpoint;
 
 use super::actor::{BlockPush, Outgoing};
 use super::nemesis::Relief;

@@ -1,7 +1,7 @@
 //! What a replica is told of the state it starts from.
 
 use mod_smart::Restored;
-use orderer_node::checkpoint::Found;
+use replica_host::checkpoint::Found;
 
 /// A checkpoint of the store as the core wants it.
 pub(super) fn restored(found: Found) -> Restored {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::checkpoint::Manifest;
 use mod_smart::{Event, InstanceId, ReplicaId, StableCheckpoint};
-use orderer_node::checkpoint::Checkpoint;
+use replica_host::checkpoint::Checkpoint;
 
 use super::checkers::Observation;
 use super::lifecycle::{End, TICK};

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use frontend_shim::status;
+use frontend_shim::process::status;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orderer_node::dev::NetworkFile;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use frontend_shim::frame::{Bodies, Opened, ToFrontend, ToNode, VERSION, Welcome};
-use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::{Opened, ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::ReplicaId;
-use orderer_node::listener::Socket;
+use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
+use replica_host::net::listener::Socket;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::watch;
 

@@ -3,21 +3,23 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use block_store::group::{OrderingGroup, ordering_group};
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::header_hash;
 use fabric_proto::common::Block;
-use frontend_shim::directory::Directory;
-use frontend_shim::group::{OrderingGroup, ordering_group};
-use frontend_shim::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_shim::identity::local_msp::LocalMsp;
 use integration::material::{self, ORDERER_MSP_ID};
 use integration::network::Network;
 use mod_smart::{ReplicaId, View};
 use orderer_node::client::{DeliverClient, Endpoint, EnvelopeFactory, Seek};
-use orderer_node::keys::{LocalMsp, NodeKeyring, VoteBinding, VoteKey};
-use orderer_node::listener::{Accepted, Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
-use orderer_node::mesh::{Mesh, MeshDoor, MeshEvent, MeshHandle, MeshLimits, MeshSetup};
+use orderer_node::keys::NodeKeyring;
 use prost::Message as _;
+use replica_host::keys::{VoteBinding, VoteKey};
+use replica_host::mesh::{Mesh, MeshDoor, MeshEvent, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::net::directory::Directory;
+use replica_host::net::listener::{Accepted, Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -67,7 +69,8 @@ impl FalseNode {
             // It hears everybody in any case; a silent one says nothing to anybody.
             peers: group.view().replicas().filter(|replica| manners != Manners::Silent && *replica != me).collect(),
             directory: Arc::new(Directory::of_group(&group)),
-            keyring: Arc::clone(&keyring),
+            keyring: Arc::clone(keyring.vote_keys()),
+            announcements: keyring.clone(),
             limits: MeshLimits::default(),
         })?;
 

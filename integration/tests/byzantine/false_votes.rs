@@ -5,7 +5,7 @@ use std::time::Duration;
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Digest, Message, Sealed, Signature};
-use orderer_node::mesh::MeshEvent;
+use replica_host::mesh::MeshEvent;
 
 use super::false_node::FalseNode;
 
@@ -15,7 +15,9 @@ impl FalseNode {
         while let Some(event) = self.events.recv().await {
             let MeshEvent::Frame { from, message, credit } = event else { continue };
             drop(credit);
-            let Ok(heard) = Sealed::<Message>::open(message, from, &self.view, &*self.keyring) else { continue };
+            let Ok(heard) = Sealed::<Message>::open(message, from, &self.view, &**self.keyring.vote_keys()) else {
+                continue;
+            };
             if let Message::Propose(propose) = heard.value() {
                 self.answer_falsely(propose);
             }

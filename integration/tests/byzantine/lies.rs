@@ -7,12 +7,12 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::header_der;
 use fabric_proto::common::BlockData;
 use fabric_proto::metadata::{SignerHeader, metadata_value, signature_preimage};
-use frontend_shim::certainty::Certainty;
-use frontend_shim::frame::{Push, ToFrontend};
-use frontend_shim::framing::encode_frame;
-use frontend_shim::release::FIRST_NOTICE;
-use orderer_node::keys::SigningIdentity;
+use frontend_client::finality::Certainty;
+use frontend_client::message::Push;
+use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::links::frame::ToFrontend;
 use prost::Message as _;
+use replica_host::net::framing::{FIRST_NOTICE, encode_frame};
 
 /// How it lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

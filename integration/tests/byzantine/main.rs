@@ -9,13 +9,13 @@ mod lies;
 
 use std::time::Duration;
 
-use frontend_shim::counters::{FrontendCounters, NodeCounters};
+use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 use integration::client::{Load, LoadPlan, Outcome, one_chain};
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::{NodeId, section, wait_until};
 use integration::standalone::StandaloneFrontend;
-use orderer_node::status::OrderingReport;
+use orderer_node::operations::status::OrderingReport;
 use serde_json::Value;
 
 use false_node::{FalseNode, Manners};

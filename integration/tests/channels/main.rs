@@ -9,7 +9,9 @@ mod succession;
 
 use fabric_proto::common::Status as Answer;
 use integration::client::{key_of, occurrences};
-use orderer_node::participation::{ChannelInfo, ChannelStatus as Status, ConsensusRelation, JoinError, RemoveError};
+use orderer_node::channels::participation::{
+    ChannelInfo, ChannelStatus as Status, ConsensusRelation, JoinError, RemoveError,
+};
 
 use crate::nodes::Nodes;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use integration::client::{key_of, occurrences};
 use integration::material::{self, ORDERER_MSP_ID};
-use orderer_node::participation::{ChannelStatus as Status, ConsensusRelation as Relation};
+use orderer_node::channels::participation::{ChannelStatus as Status, ConsensusRelation as Relation};
 use tokio_util::sync::CancellationToken;
 
 use crate::nodes::Nodes;

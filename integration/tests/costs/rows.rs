@@ -2,11 +2,11 @@
 
 use std::hint::black_box;
 
+use block_store::body::read_body;
+use block_store::ledger::Ledger;
 use blockcutter::{BundleBuilder, Verification, judge};
 use bytes::Bytes;
 use fabric_proto::Envelope;
-use frontend_shim::block_body::read_body;
-use frontend_shim::ledger::Ledger;
 use mod_smart::InstanceId;
 
 use super::group::{Group, Key, request};

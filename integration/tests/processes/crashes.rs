@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use frontend_shim::group_settings::WrittenSettings;
 use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
     hand_over, killings, leader, wiped,
@@ -13,6 +12,7 @@ use integration::loop_disk::LoopDisk;
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::skip::say_skipped;
+use replica_host::settings::WrittenSettings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {

@@ -4,17 +4,14 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use block_store::group::ordering_group;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
-use frontend_shim::broadcast::{Order, Submit as _};
-use frontend_shim::directory::Directory;
-use frontend_shim::frame::Bodies;
-use frontend_shim::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
-use frontend_shim::group::ordering_group;
-use frontend_shim::group_settings::WrittenSettings;
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_client::message::Bodies;
+use frontend_shim::admission::order::{Order, Submit as _};
+use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use integration::administration::ready;
 use integration::client::{broadcast, key_of, occurrences, one_chain};
 use integration::material::{self, Cutting};
@@ -24,6 +21,9 @@ use mod_smart::{Limits, ReplicaId};
 use orderer_node::keys::FRONTENDS_PER_CERTIFICATE_MAX;
 use prost::Message as _;
 use rcgen::ExtendedKeyUsagePurpose;
+use replica_host::net::directory::Directory;
+use replica_host::settings::WrittenSettings;
+use replica_host::tls::identity::TlsIdentity;
 
 use crate::own_tls::{FOR_ALL, OwnTls};
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use frontend_shim::framing::encode_frame;
-use frontend_shim::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ServerTrust};
-use frontend_shim::tls_identity::{TlsIdentity, load_certificates};
 use integration::client::{Load, LoadPlan, one_chain};
 use integration::material::{self, Cutting};
 use integration::network::Network;
 use integration::site::section;
+use replica_host::net::framing::encode_frame;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ServerTrust};
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

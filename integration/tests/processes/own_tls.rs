@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use frontend_shim::tls_identity::TlsIdentity;
 use integration::crypto_folder::CryptoFolder;
 use integration::folder;
 use integration::material::{self, ORDERERS};
@@ -14,6 +13,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     SanType, SerialNumber,
 };
+use replica_host::tls::identity::TlsIdentity;
 use tempfile::TempDir;
 
 /// A folder as cryptogen lays it out, and the TLS authority of the organisation that runs the orderers.

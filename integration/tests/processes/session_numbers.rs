@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
+use block_store::group::{OrderingGroup, ordering_group};
 use blockcutter::command;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
-use frontend_shim::frame::{Bodies, Hello, ToFrontend, ToNode, VERSION};
-use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
-use frontend_shim::group::{OrderingGroup, ordering_group};
-use frontend_shim::keys::{Credential, FrontendKey};
-use frontend_shim::tls::{self, ALPN_FRONTEND, ServerTrust};
-use frontend_shim::tls_identity::{TlsIdentity, load_certificates};
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::{Hello, ToFrontend, ToNode, VERSION};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use integration::client::{broadcast, one_chain};
 use integration::material::{self, Cutting};
@@ -20,6 +17,10 @@ use integration::standalone::StandaloneFrontend;
 use mod_smart::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX};
 use mod_smart::{Answer, Client, Request, RequestId, Sequence, SessionId};
 use prost::Message as _;
+use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use replica_host::tls::{self, ALPN_FRONTEND, ServerTrust};
 use rustls::ClientConfig;
 
 /// The four nodes and the frontends inside them are idle meanwhile, and so forgotten.

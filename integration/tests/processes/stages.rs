@@ -1,12 +1,12 @@
 //! A node tells what each stage of an envelope's way has cost it.
 
 use bytes::Bytes;
-use frontend_shim::stages::StageReport;
 use futures::future::try_join_all;
 use integration::client::{broadcast, one_chain};
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::NodeId;
+use replica_host::stages::StageReport;
 
 /// Each frontend takes envelopes, and each node is asked for its blocks.
 #[tokio::test(flavor = "multi_thread")]

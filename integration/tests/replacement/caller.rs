@@ -1,18 +1,19 @@
 //! Somebody at the door of frontends of node 1, frame by frame: a frontend, or a node that fetches blocks.
 
+use block_store::fetch::Told;
+use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
-use frontend_shim::block_reading::Told;
-use frontend_shim::frame::{Bodies, Hello, Read, ToFrontend, ToNode, VERSION};
-use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameReader};
-use frontend_shim::group::{OrderingGroup, ordering_group};
-use frontend_shim::keys::{Credential, FrontendKey};
-use frontend_shim::tls::{self, ALPN_FRONTEND, ServerTrust};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::{Hello, Read, ToFrontend, ToNode, VERSION};
 use integration::crypto_folder::CryptoFolder;
 use integration::site::PATIENCE;
 use prost::Message as _;
+use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ALPN_FRONTEND, ServerTrust};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use frontend_shim::tls::{ALPN_FRONTEND, ALPN_MESH};
+use replica_host::tls::{ALPN_FRONTEND, ALPN_MESH};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional, join};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;

@@ -9,8 +9,7 @@ use blockcutter::Command::RaiseLevel;
 use blockcutter::{Level, command};
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
-use frontend_shim::frame::{ToFrontend, ToNode};
-use frontend_shim::framing::encode_frame;
+use frontend_shim::links::frame::{ToFrontend, ToNode};
 use integration::binary;
 use integration::site::wait_until;
 use mod_smart::codec::Writer;
@@ -18,6 +17,7 @@ use mod_smart::{
     Client, Digest, GroupId, Record, ReplicaId, Request, RequestId, Sequence, SessionId, Signature, Signer,
 };
 use nix::sys::signal::Signal;
+use replica_host::net::framing::encode_frame;
 
 use crate::admin::join;
 use crate::caller::Caller;

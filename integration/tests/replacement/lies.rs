@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use block_store::fetch::{GivenBlock, Told};
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockMetadata, MetadataSignature};
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use fastrand::Rng;
-use frontend_shim::block_reading::{GivenBlock, Told};
 use prost::Message as _;
 
 /// Blocks that are right elsewhere.

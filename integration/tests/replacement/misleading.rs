@@ -13,21 +13,21 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use anyhow::Context as _;
+use block_store::fetch::Told;
 use bytes::Bytes;
 use fabric_proto::common::Envelope;
 use fabric_proto::orderer::DeliverResponse;
 use fabric_proto::orderer::deliver_response::Type;
 use fastrand::Rng;
-use frontend_shim::block_reading::Told;
-use frontend_shim::client::AtomicBroadcastClient;
-use frontend_shim::frame::ToNode;
-use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
-use frontend_shim::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, Protocol, ServerTrust};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_shim::api::client::AtomicBroadcastClient;
+use frontend_shim::links::frame::ToNode;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use integration::fabric::MessageCodec;
 use orderer_node::client::Endpoint;
 use prost::Message as _;
+use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, Protocol, ServerTrust};
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, copy_bidirectional, duplex, split,
 };

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
-use frontend_shim::tls_identity::TlsIdentity;
 use integration::administration::{self, Person};
 use integration::binary;
 use integration::client::{assert_same, blocks, broadcast, key_of};
@@ -24,6 +23,7 @@ use integration::verifier::{VerifiedBlock, Verifier};
 use nix::sys::signal::Signal;
 use orderer_node::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
 use prost::Message as _;
+use replica_host::tls::identity::TlsIdentity;
 use tempfile::TempDir;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use block_store::fetch::{Ask, Told};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::block_reading::{Ask, Told};
-use frontend_shim::frame::{ToFrontend, ToNode};
+use frontend_shim::links::frame::{ToFrontend, ToNode};
 use integration::administration;
 use integration::client::{blocks, broadcast};
 use integration::crypto_folder::CryptoFolder;

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use block_store::fabric_ledger::FabricBlocks;
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::common::{Block, BlockHeader};
@@ -14,7 +15,6 @@ use integration::ports::free_ports;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
-use orderer_node::fabric_ledger::FabricBlocks;
 use prost::Message as _;
 
 use crate::admin::{Osnadmin, delete, get, join};

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
-use orderer_node::orderer_yaml::{self, Environment};
-use orderer_node::{error_text, logging, programs, version};
+use orderer_node::config::orderer_yaml::{self, Environment};
+use orderer_node::operations::{logging, version};
+use orderer_node::{error_text, programs};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps the memory of a program flat that runs for months.

@@ -7,10 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use frontend_shim::client::AtomicBroadcastClient;
-use frontend_shim::tls::{self, ALPN_GRPC, ServerTrust};
-use frontend_shim::tls_identity::{TlsIdentity, load_certificates};
+use frontend_shim::api::client::AtomicBroadcastClient;
 use hyper_util::rt::TokioIo;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};

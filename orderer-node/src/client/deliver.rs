@@ -6,7 +6,7 @@ use fabric_proto::orderer::deliver_response::Type as Response;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
 use fabric_proto::orderer::seek_position::Type as PositionType;
 use fabric_proto::orderer::{SeekInfo, SeekNewest, SeekNextCommit, SeekOldest, SeekPosition, SeekSpecified};
-use frontend_shim::client::deliver_response;
+use frontend_shim::api::client::deliver_response;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;

@@ -7,13 +7,14 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use fabric_proto::common::{ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
 use fabric_proto::{ChannelId, canonical};
+use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
+use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message as _;
 use prost_types::Timestamp;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 
 use super::deliver::Seek;
-use crate::keys::{KeyError, LocalMsp, SigningIdentity};
 
 /// Signs envelopes for one channel. Cloning is cheap.
 #[derive(Clone, Debug)]

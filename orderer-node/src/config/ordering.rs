@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use blockcutter::Level;
-use frontend_shim::group_settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
 use mod_smart::Limits;
+use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
 use serde::Deserialize;
 
 use super::{ConfigError, Place, check_limits};

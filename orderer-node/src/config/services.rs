@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// How requests of clients are authenticated.
-pub use frontend_shim::authentication::Authentication;
+pub use frontend_shim::admission::authentication::Authentication;
 
 use super::{ListenAddress, TlsFiles};
 

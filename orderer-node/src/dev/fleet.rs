@@ -8,7 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use frontend_shim::status::{self, StatusReport};
+use frontend_shim::process::status::{self, StatusReport};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::data_folder::{FrontendFiles, NodeFiles};
 use super::frontends::FrontendPlan;
 use super::network::NodePlan;
-use crate::status::OrderingReport;
+use crate::operations::status::OrderingReport;
 
 /// All processes of a network. Dropping it kills those that run.
 pub(super) struct Fleet {

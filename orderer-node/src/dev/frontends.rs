@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use frontend_shim::config::Settings;
-use frontend_shim::group_settings::GroupSettings;
+use frontend_shim::process::config::Settings;
+use replica_host::settings::GroupSettings;
 use serde::Serialize;
 
 use super::data_folder::{FrontendFiles, Material, write_whole};

@@ -30,10 +30,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use frontend_shim::group_settings::GroupSettings;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use replica_host::settings::GroupSettings;
 
+use crate::stop_signals::{StopSignals, Terminal};
 pub use crypto_folder::make as make_keys;
 use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
 use display::Display;
@@ -45,8 +46,6 @@ pub use ordering::{FaultModelOption, OrderingOptions};
 pub use plan::{ChannelOptions, VerificationOption};
 use scenario::Scenario;
 use wan::WanOptions;
-
-use crate::stop_signals::{StopSignals, Terminal};
 
 /// What network to run, and for how long.
 #[derive(Args, Clone, Debug)]
@@ -81,7 +80,7 @@ pub struct DevArgs {
     /// End after so many seconds with a check that all nodes agree; without it, run until Ctrl-C
     #[arg(long = "for", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub seconds: Option<u64>,
-    /// What the nodes log: a level, or a list such as info,orderer_node::mesh=debug
+    /// What the nodes log: a level, or a list such as info,replica_host::mesh=debug
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log: String,
 }

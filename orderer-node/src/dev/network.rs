@@ -13,11 +13,11 @@ use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::common::Block;
+use frontend_shim::identity::local_msp::LocalMsp;
 use prost::Message as _;
 
 use super::orderer_folders::{OrdererFolders, first_certificate, folders_in};
 use super::wan::Placement;
-use crate::keys::LocalMsp;
 
 /// A channel and those who order it, all on this machine.
 pub(super) struct Network {

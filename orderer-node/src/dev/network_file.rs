@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use frontend_shim::group_settings::GroupSettings;
+use replica_host::settings::GroupSettings;
 use serde::{Deserialize, Serialize};
 
 use super::data_folder::write_whole;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use frontend_shim::group_settings::GroupSettings;
+use replica_host::settings::GroupSettings;
 use serde::Serialize;
 
 use super::data_folder::{Material, NodeFiles, write_whole};

@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 use fabric_channel::{Certificate, Consenter};
-use frontend_shim::tls_identity::TlsIdentity;
-
-use crate::keys::LocalMsp;
+use frontend_shim::identity::local_msp::LocalMsp;
+use replica_host::tls::identity::TlsIdentity;
 
 /// The orderer folders of a crypto folder.
 pub(super) struct OrdererFolders {

@@ -5,7 +5,7 @@
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use fabric_channel::ChannelConfig;
-use frontend_shim::group_settings::{FaultModel, GroupSettings, WrittenSettings};
+use replica_host::settings::{FaultModel, GroupSettings, WrittenSettings};
 
 use super::network_file::NetworkFile;
 

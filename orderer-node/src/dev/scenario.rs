@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use blockcutter::config_block::cut_timeout;
 use fabric_channel::{ChannelConfig, go_duration};
-use frontend_shim::group_settings::GroupSettings;
+use replica_host::settings::GroupSettings;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use super::DevArgs;

@@ -12,10 +12,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use fabric_channel::{Certificate, CertificateError, Msp};
-use frontend_shim::directory::Directory;
-use frontend_shim::keys::{Credential, KeyError};
-use frontend_shim::tls::Spki;
 use mod_smart::{FrontendId, GroupId};
+use replica_host::keys::frontend::{Credential, KeyError};
+use replica_host::net::directory::Directory;
+use replica_host::tls::Spki;
 
 /// Why a frontend is not admitted.
 ///
@@ -108,9 +108,9 @@ fn now_unix_s() -> i64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use frontend_shim::directory::Contact;
-    use frontend_shim::keys::FrontendKey;
-    use frontend_shim::tls_identity::TlsIdentity;
+    use replica_host::keys::frontend::FrontendKey;
+    use replica_host::net::directory::Contact;
+    use replica_host::tls::identity::TlsIdentity;
 
     use super::*;
     use crate::keys::test_authority::TestAuthority;

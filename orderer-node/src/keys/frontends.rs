@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use frontend_shim::keys::Credential;
-use frontend_shim::tls::Spki;
 use mod_smart::FrontendId;
+use replica_host::keys::frontend::Credential;
+use replica_host::tls::Spki;
 
 use super::frontend_door::AdmitError;
 

@@ -1,10 +1,4 @@
-//! Whom one replica believes: the others by their vote keys, frontends by their names.
-//!
-//! A vote key enters by a binding under the key that the channel configuration names. Reads take no lock.
-//!
-//! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each member another key, and
-//! a proof with its vote must hold at all of them, or correct replicas would refuse each other's STOPDATA. So both bindings are passed on, and
-//! whoever has them takes any signature as that replica's: it is one of the `f`, and could have signed anything.
+//! The keys that one replica accepts: the members' vote keys, and the frontends that are admitted.
 //!
 //! A frontend's name is its public key, so what it has sealed verifies by what it carries: at every replica alike, whatever the
 //! clock, the configuration or the memory of any of them. Replicas that differed in this would wait for bodies that some of them
@@ -12,68 +6,36 @@
 //!
 //! So a seal says who sent a body, not that somebody let the sender in: a member of the group can pass on bodies of frontends
 //! that it has made up. It always could have had as many frontends as it likes, for its own certificate vouches for them. What a
-//! body holds is judged by every node for itself ([`crate::judge`]), the signatures of clients included. With
+//! body holds is judged by every node for itself ([`crate::execution::validator`]), the signatures of clients included. With
 //! `verification = "frontends"` nobody looks at these behind the frontend: then all that is ordered is as true as the least
 //! honest frontend *or member*, and one of either can have envelopes ordered that no client has signed.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use aws_lc_rs::signature::{ED25519, ParsedPublicKey};
+use bytes::Bytes;
 use fabric_channel::{Msp, PublicKey};
-use frontend_shim::directory::Directory;
-use frontend_shim::keys::{Credential, verify_frontend};
-use frontend_shim::stages::Stage;
-use frontend_shim::tls::Spki;
-use mod_smart::{Client, GroupId, Keyring, ReplicaId, Signature};
+use mod_smart::codec::CodecError;
+use mod_smart::{GroupId, ReplicaId};
+use replica_host::keys::frontend::Credential;
+use replica_host::keys::{PinnedKey, VoteKeys};
+use replica_host::mesh::Announcements;
+use replica_host::net::directory::Directory;
+use replica_host::net::framing::Frame;
+use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
 use super::frontend_door::{self, AdmitError, FrontendDoor};
 use super::frontends::Frontends;
-use super::{BindingReject, Levels, VoteBinding};
+use super::levels::Levels;
 
 /// Whom one replica believes.
 pub struct NodeKeyring {
-    group: GroupId,
-    pins: Vec<PublicKey>,
-    votes: ArcSwap<Vec<Option<Arc<Bound>>>>,
-    /// Held while the vote keys are replaced, so that none is lost.
-    changing: Mutex<()>,
+    vote_keys: Arc<VoteKeys>,
     door: FrontendDoor,
     frontends: Frontends,
     levels: Levels,
     changes: watch::Sender<u64>,
-}
-
-struct Bound {
-    binding: VoteBinding,
-    key: ParsedPublicKey,
-    /// The binding of another key, which proves the replica faulty.
-    conflicting: Option<VoteBinding>,
-}
-
-impl Bound {
-    fn bindings(&self) -> impl Iterator<Item = &VoteBinding> {
-        [&self.binding].into_iter().chain(&self.conflicting)
-    }
-}
-
-/// Why a binding does not enter the keyring.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BindError {
-    /// The group has no such replica.
-    #[error("the group has no replica {0}")]
-    Unknown(ReplicaId),
-    /// The binding is not believed.
-    #[error(transparent)]
-    Reject(#[from] BindingReject),
-    /// The vote key is not one.
-    #[error("replica {0} binds bytes that are no Ed25519 key")]
-    Key(ReplicaId),
-    /// The replica has bound another vote key before; no correct replica does that.
-    #[error("replica {0} has bound two different vote keys")]
-    Conflict(ReplicaId),
 }
 
 impl NodeKeyring {
@@ -82,12 +44,10 @@ impl NodeKeyring {
     /// frontends.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
+        let pinned = |key: PublicKey| PinnedKey::new(move |message, signature| key.verify(message, signature).is_ok());
         Self {
-            group,
-            votes: ArcSwap::from_pointee(vec![None; pins.len()]),
-            levels: Levels::new(group, pins.clone()),
-            pins,
-            changing: Mutex::new(()),
+            vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(pinned).collect())),
+            levels: Levels::new(group, pins),
             door: FrontendDoor::new(group, authorities),
             frontends: Frontends::default(),
             changes: watch::Sender::new(0),
@@ -101,44 +61,15 @@ impl NodeKeyring {
         self
     }
 
+    /// What verifies votes and the seals of requests.
+    #[must_use]
+    pub const fn vote_keys(&self) -> &Arc<VoteKeys> {
+        &self.vote_keys
+    }
+
     /// What the members have signed about levels.
     pub(crate) const fn levels(&self) -> &Levels {
         &self.levels
-    }
-
-    /// The ordering group it serves.
-    #[must_use]
-    pub const fn group(&self) -> GroupId {
-        self.group
-    }
-
-    /// Checks a binding and believes it from now on. Say it to the keyring as often as you hear it: what is known costs
-    /// nothing.
-    ///
-    /// # Errors
-    /// See [`BindError`]. Nothing changes then, but that the first conflict of a replica is remembered.
-    pub fn bind(&self, binding: &VoteBinding) -> Result<(), BindError> {
-        let replica = binding.replica;
-        let pinned = self.pins.get(replica.index()).ok_or(BindError::Unknown(replica))?;
-        if self.binding(replica).is_some_and(|known| known == *binding) {
-            return Ok(());
-        }
-        binding.verify(self.group, replica, pinned)?;
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut votes = Vec::clone(&self.votes.load());
-        let (conflicting, verdict) = match &votes[replica.index()] {
-            // Equal statements have different signatures, because ECDSA signatures are random.
-            Some(known) if known.binding.vote_key == binding.vote_key => return Ok(()),
-            Some(known) if known.conflicting.is_some() => return Err(BindError::Conflict(replica)),
-            Some(_) => (Some(binding.clone()), Err(BindError::Conflict(replica))),
-            None => (None, Ok(())),
-        };
-        let binding = self.binding(replica).unwrap_or_else(|| binding.clone());
-        let key = ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
-        votes[replica.index()] = Some(Arc::new(Bound { binding, key, conflicting }));
-        self.votes.store(Arc::new(votes));
-        self.noted(true);
-        verdict
     }
 
     /// Lets a frontend in that has come itself, and from now on tells others of it. Says whether it is new. To be asked at the
@@ -177,7 +108,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn recall(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_hearsay(credential, || Ok(credential.verify(self.group)?))
+        self.enter_hearsay(credential, || Ok(credential.verify(self.vote_keys.group())?))
     }
 
     fn enter_hearsay(
@@ -201,41 +132,13 @@ impl NodeKeyring {
         self.door.trust(authorities);
     }
 
-    /// The binding of this replica, if it is known.
-    #[must_use]
-    pub fn binding(&self, replica: ReplicaId) -> Option<VoteBinding> {
-        Some(self.votes.load().get(replica.index())?.as_ref()?.binding.clone())
-    }
-
-    /// All bindings that are known. They stand alone: others believe them whoever shows them, and so does a later run of
-    /// this node.
-    #[must_use]
-    pub fn bindings(&self) -> Vec<VoteBinding> {
-        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).cloned().collect()
-    }
-
-    /// How many these are.
-    pub(crate) fn binding_count(&self) -> usize {
-        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
-    }
-
-    /// Has this replica bound two vote keys?
-    pub(crate) fn is_convicted(&self, replica: ReplicaId) -> bool {
-        self.votes.load().get(replica.index()).and_then(Option::as_ref).is_some_and(|bound| bound.conflicting.is_some())
-    }
-
-    /// Is the vote key of every member known?
-    pub(crate) fn knows_all(&self) -> bool {
-        self.votes.load().iter().all(Option::is_some)
-    }
-
     /// The credentials of the frontends that others are told of.
     #[must_use]
     pub fn credentials(&self) -> Vec<Credential> {
         self.frontends.credentials()
     }
 
-    /// Tells of every change of what [`NodeKeyring::bindings`] and [`NodeKeyring::credentials`] give.
+    /// Tells of every change of what [`NodeKeyring::credentials`] gives.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
@@ -249,108 +152,55 @@ impl NodeKeyring {
     }
 }
 
-impl Keyring for NodeKeyring {
-    fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
-        let votes = self.votes.load();
-        let bound = votes.get(replica.index()).and_then(Option::as_ref);
-        bound.is_some_and(|bound| {
-            bound.conflicting.is_some()
-                || Stage::VerifyVote.within(|| bound.key.verify_sig(message, &signature.0)).is_ok()
-        })
+impl Announcements for NodeKeyring {
+    fn credentials(&self) -> Vec<Credential> {
+        self.credentials()
     }
 
-    fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
-        match client {
-            Client::Replica(replica) => self.verify_replica(replica, message, signature),
-            Client::Frontend(frontend) => Stage::VerifySeal.within(|| verify_frontend(frontend, message, signature)),
+    fn credential_changes(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.changes())
+    }
+
+    fn on_credential(&self, credential: &Credential) -> Result<(), String> {
+        match self.learn(credential) {
+            // A credential that finds no room is not passed on, which loses nothing.
+            Ok(_) | Err(AdmitError::Full) => Ok(()),
+            Err(error) => Err(error.to_string()),
         }
+    }
+
+    fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
+        self.levels.frames_of(me)
+    }
+
+    fn on_notice(&self, me: ReplicaId, from: ReplicaId, notice: Frame) -> Result<Option<String>, CodecError> {
+        self.levels.on_notice(me, from, notice)
+    }
+
+    fn forget_notices(&self, from: ReplicaId) {
+        self.levels.hear(from, None);
+        self.levels.hear_release(from, None);
     }
 }
 
 impl std::fmt::Debug for NodeKeyring {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NodeKeyring({}, {} replicas)", self.group, self.pins.len())
+        f.debug_tuple("NodeKeyring").field(&self.vote_keys).finish()
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use frontend_shim::keys::FrontendKey;
-    use frontend_shim::tls_identity::TlsIdentity;
-    use mod_smart::Signer as _;
+    use mod_smart::{Client, Keyring as _, Signer as _};
+    use replica_host::keys::frontend::FrontendKey;
+    use replica_host::tls::identity::TlsIdentity;
 
     use super::*;
-    use crate::keys::test_authority::{TestAuthority, pinned};
-    use crate::keys::{FRONTENDS_PER_CERTIFICATE_MAX, SigningKey, VoteKey};
+    use crate::keys::FRONTENDS_PER_CERTIFICATE_MAX;
+    use crate::keys::test_authority::TestAuthority;
 
     const GROUP: GroupId = GroupId([7; 32]);
-
-    fn keyring() -> (NodeKeyring, Vec<SigningKey>) {
-        let (keys, pins) = (0..2).map(|_| pinned()).unzip();
-        (NodeKeyring::new(GROUP, pins, Vec::new()), keys)
-    }
-
-    #[test]
-    fn votes_verify_once_the_vote_key_is_bound() {
-        let (keyring, keys) = keyring();
-        let vote_key = VoteKey::derive(&keys[1]);
-        let signature = vote_key.sign(b"vote");
-        assert!(!keyring.verify_replica(ReplicaId(1), b"vote", &signature));
-        let mut changes = keyring.changes();
-        let binding = VoteBinding::sign(GROUP, ReplicaId(1), &vote_key, &keys[1]);
-        keyring.bind(&binding).unwrap();
-        assert!(changes.has_changed().unwrap());
-        changes.mark_unchanged();
-        keyring.bind(&binding).unwrap();
-        keyring.bind(&VoteBinding::sign(GROUP, ReplicaId(1), &vote_key, &keys[1])).unwrap();
-        assert!(!changes.has_changed().unwrap(), "known already");
-        assert!(keyring.verify_replica(ReplicaId(1), b"vote", &signature));
-        assert!(keyring.verify_client(Client::Replica(ReplicaId(1)), b"vote", &signature));
-        assert!(!keyring.verify_replica(ReplicaId(1), b"another", &signature));
-        assert!(!keyring.verify_replica(ReplicaId(0), b"vote", &signature));
-        assert!(!keyring.verify_replica(ReplicaId(9), b"vote", &signature));
-        assert_eq!(keyring.bindings(), [binding]);
-    }
-
-    #[test]
-    fn a_second_vote_key_and_foreign_bindings_are_refused() {
-        let (keyring, keys) = keyring();
-        let (first, second) = (VoteKey::derive(&keys[0]), VoteKey::derive(&keys[1]));
-        keyring.bind(&VoteBinding::sign(GROUP, ReplicaId(0), &first, &keys[0])).unwrap();
-        let again = VoteBinding::sign(GROUP, ReplicaId(0), &second, &keys[0]);
-        assert_eq!(keyring.bind(&again), Err(BindError::Conflict(ReplicaId(0))));
-        let forged = VoteBinding::sign(GROUP, ReplicaId(1), &second, &keys[0]);
-        assert_eq!(keyring.bind(&forged), Err(BindError::Reject(BindingReject::Signature(ReplicaId(1)))));
-        let unknown = VoteBinding::sign(GROUP, ReplicaId(2), &second, &keys[1]);
-        assert_eq!(keyring.bind(&unknown), Err(BindError::Unknown(ReplicaId(2))));
-        let elsewhere = VoteBinding::sign(GroupId([8; 32]), ReplicaId(1), &second, &keys[1]);
-        assert_eq!(keyring.bind(&elsewhere), Err(BindError::Reject(BindingReject::Group(GroupId([8; 32])))));
-        assert!(keyring.verify_replica(ReplicaId(0), b"vote", &first.sign(b"vote")), "the first stays");
-    }
-
-    #[test]
-    fn what_one_member_took_from_a_replica_with_many_vote_keys_holds_at_the_others() {
-        let (first, keys) = keyring();
-        let members = [(); 3].map(|()| NodeKeyring::new(GROUP, first.pins.clone(), Vec::new()));
-        let vote_keys = [&keys[0], &keys[1], &keyring().1[0]].map(VoteKey::derive);
-        for (member, vote_key) in members.iter().zip(&vote_keys) {
-            member.bind(&VoteBinding::sign(GROUP, ReplicaId(0), vote_key, &keys[0])).unwrap();
-            member.bind(&VoteBinding::sign(GROUP, ReplicaId(1), &vote_keys[1], &keys[1])).unwrap();
-        }
-        let holds = |member: &NodeKeyring, replica, key: &VoteKey| {
-            member.verify_replica(ReplicaId(replica), b"vote", &key.sign(b"vote"))
-        };
-        assert!(!holds(&members[0], 0, &vote_keys[1]));
-        // The last one hears of all keys from the second only.
-        for (teller, hearer) in [(&members[0], &members[1]), (&members[1], &members[2]), (&members[1], &first)] {
-            assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
-            assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));
-            assert!(!holds(hearer, 1, &vote_keys[0]), "nobody signs for a correct replica");
-            assert!(hearer.is_convicted(ReplicaId(0)) && !hearer.is_convicted(ReplicaId(1)));
-            assert_eq!(hearer.binding_count(), 3, "two are kept, however many there are");
-        }
-    }
 
     fn credential(identity: &TlsIdentity, key: &FrontendKey) -> Credential {
         Credential::issue(GROUP, key.id(), identity).unwrap()
@@ -362,8 +212,8 @@ mod tests {
         let key = FrontendKey::generate().unwrap();
         let believes = |keyring: &NodeKeyring| {
             let signature = key.sign(b"request");
-            assert!(!keyring.verify_client(Client::Frontend(key.id()), b"another", &signature));
-            keyring.verify_client(Client::Frontend(key.id()), b"request", &signature)
+            assert!(!keyring.vote_keys().verify_client(Client::Frontend(key.id()), b"another", &signature));
+            keyring.vote_keys().verify_client(Client::Frontend(key.id()), b"request", &signature)
         };
         let keyring = NodeKeyring::new(GROUP, Vec::new(), vec![authority.msp("OrdererMSP")]);
         assert!(believes(&keyring), "it has never come here");

@@ -8,11 +8,11 @@ use blockcutter::limits::CONSENT_BYTES_MAX;
 use blockcutter::{Command, Level};
 use bytes::Bytes;
 use fabric_channel::PublicKey;
-use frontend_shim::release::Notice;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
-
-use super::SigningKey;
+use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
 /// What one member says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +121,25 @@ impl Levels {
         self.release_of(here)?.difference(&self.release_of(there)?)
     }
 
+    /// The frames in which a member announces its level and its release.
+    pub(super) fn frames_of(&self, member: ReplicaId) -> Vec<Bytes> {
+        let level = self.of(member).map(|notice| encode_frame(LEVEL_NOTICE, &[&notice.encode()]));
+        level.into_iter().chain(self.release_of(member).map(|notice| notice.encode())).collect()
+    }
+
+    /// Reads such a frame. Returns a number that must be equal at both members and is not.
+    pub(super) fn on_notice(&self, me: ReplicaId, from: ReplicaId, frame: Frame) -> Result<Option<String>, CodecError> {
+        match frame.kind {
+            LEVEL_NOTICE => self.hear(from, Some(LevelNotice::decode(frame.payload)?)),
+            RELEASE_NOTICE => {
+                self.hear_release(from, Some(Notice::decode(frame.payload)?));
+                return Ok(self.difference(me, from));
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
     /// The command that raises a group of this level by one, if all consent.
     pub(crate) fn raise(&self, from: Level) -> Option<Command> {
         let at = usize::from(from.0 - Level::FIRST.0);
@@ -138,6 +157,9 @@ impl Levels {
 fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
     (Level::FIRST.0 + 1..=last.0).map(Level)
 }
+
+/// The kind of a frame with a [`LevelNotice`].
+const LEVEL_NOTICE: u8 = FIRST_NOTICE;
 
 /// Consents in one notice.
 const LEVELS_MAX: usize = 256;

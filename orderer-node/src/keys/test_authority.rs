@@ -5,10 +5,9 @@
 use bytes::Bytes;
 use fabric_channel::{Certificate, Msp, MspVersion, PublicKey};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_shim::identity::signing::SigningKey;
 use prost::Message as _;
-
-use crate::keys::SigningKey;
+use replica_host::tls::identity::TlsIdentity;
 
 /// Issues certificates.
 pub(crate) struct TestAuthority {

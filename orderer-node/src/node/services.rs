@@ -5,19 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use frontend_shim::api::service::{Service, Throttling, TransportLimits};
 use frontend_shim::limits::MESSAGE_BYTES_MAX;
-use frontend_shim::service::{Service, Throttling, TransportLimits};
-use frontend_shim::tls_identity::load_certificates;
+use replica_host::tls::identity::load_certificates;
 use rustls_pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
 
-use crate::administration::Administration;
+use crate::channels::administration::Administration;
+use crate::channels::participation::{self, ParticipationSettings};
 use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Resolved};
-use crate::http_server::HttpTls;
-use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate};
-use crate::participation::{self, ParticipationSettings};
-use crate::status::NodeStatus;
-use crate::version;
+use crate::operations::http_server::HttpTls;
+use crate::operations::status::NodeStatus;
+use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, version};
 
 /// Names what is asked for and cannot be had.
 pub(super) fn say_what_is_not_applied(config: &Resolved) {

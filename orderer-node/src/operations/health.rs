@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
-use crate::participation::ChannelStatus;
-use crate::status::{GroupReport, OrderingReport};
+use crate::channels::participation::ChannelStatus;
+use crate::operations::status::{GroupReport, OrderingReport};
 
 /// A part of the node that is not well.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -135,7 +135,8 @@ fn channel_reasons(snapshot: &Snapshot, name: &str) -> Vec<String> {
         Some(ChannelStatus::Inactive) => reasons.push("it is not active".to_owned()),
         Some(ChannelStatus::Active) | None => {}
     }
-    let is_ordered_here = info.is_none_or(|info| info.relation == crate::participation::ConsensusRelation::Consenter);
+    let is_ordered_here =
+        info.is_none_or(|info| info.relation == crate::channels::participation::ConsensusRelation::Consenter);
     match served.map(|channel| channel.state.as_str()) {
         // A follower takes no envelopes, and is of use all the same.
         Some("opening") if is_ordered_here && reasons.is_empty() => {

@@ -1,6 +1,6 @@
 //! The status page, and the JSON it shows.
 
-use frontend_shim::status::StatusReport;
+use frontend_shim::process::status::StatusReport;
 use serde::Serialize;
 
 use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};

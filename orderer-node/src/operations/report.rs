@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Router;
-use frontend_shim::status::{self, StatusReport};
+use frontend_shim::process::status::{self, StatusReport};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 
 use super::{NodeObserver, Observed as _, Snapshot, readiness};
-use crate::participation::{ChannelStatus, ConsensusRelation};
+use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// What a channel is to the node.
 #[derive(Serialize)]
@@ -32,7 +32,7 @@ pub struct CertificateEnd {
 
 impl Snapshot {
     /// The node's report, with the sections `readiness`, `participation`, `certificates` and `disk` besides those of
-    /// [`crate::status::NodeReport`].
+    /// [`crate::operations::status::NodeReport`].
     #[must_use]
     pub fn into_status_report(self) -> StatusReport {
         let added = [

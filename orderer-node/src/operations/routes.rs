@@ -4,15 +4,14 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{Method, Request, StatusCode};
-use axum::middleware;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{any, get};
-use axum::{Json, Router};
+use axum::{Json, Router, middleware};
 use serde::{Deserialize, Serialize};
 
 use super::report::rfc3339;
 use super::{Component, FailedCheck, Operations, health, metrics, page, readiness};
-use crate::http_server::{read_body, require_certificate};
+use crate::operations::http_server::{read_body, require_certificate};
 
 /// The endpoint as a router.
 pub fn router(operations: Operations) -> Router {

@@ -10,9 +10,9 @@ use fabric_channel::{Certificate, CertificateError};
 use fabric_proto::ChannelId;
 use serde::{Deserialize, Serialize};
 
-use crate::logging::LogCounts;
-use crate::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
-use crate::status::{NodeReport, NodeStatus};
+use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
+use crate::operations::logging::LogCounts;
+use crate::operations::status::{NodeReport, NodeStatus};
 
 /// A node at one moment.
 #[derive(Clone, Debug)]

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use blockcutter::Objection;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::stages::Stage;
 use mod_smart::{Client, Event, FrontendId, Keyring, Reject, ReplicaId, Request, Sealed, Signature};
+use replica_host::replica::waiting_room::WaitingRoom;
+use replica_host::stages::Stage;
+use replica_host::work_pool::{ClientRoom, ClientWork};
 
 use super::SessionHost;
-use crate::joined::JoinedChannel;
-use crate::judge::{BodyJudge, WaitingRoom};
+use crate::execution::joined::JoinedChannel;
+use crate::execution::validator::BodyJudge;
 use crate::keys::NodeKeyring;
-use crate::work_pool::{ClientRoom, ClientWork};
 
 /// Whose requests a session brings.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +90,7 @@ fn check(
     judge: &BodyJudge,
 ) -> Result<Sealed<Request>, NotTaken> {
     let ours = OurFrontend(frontend);
-    let keyring: &dyn Keyring = if is_ours { &ours } else { keyring };
+    let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
     let request = Sealed::<Request>::open(bytes, group, keyring)?;
     let Request { id, body } = request.value();
     if id.client != Client::Frontend(frontend) {
@@ -111,3 +112,6 @@ impl Keyring for OurFrontend {
         client == Client::Frontend(self.0)
     }
 }
+
+// A full batch of envelopes must count as small work.
+const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BUNDLE_BYTES_MAX);

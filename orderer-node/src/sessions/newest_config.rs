@@ -6,14 +6,14 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use block_store::consenter_history::config_of;
+use block_store::ledger::{Ledger, StoredBlock};
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::metadata::last_config_index;
-use frontend_shim::eras::config_of;
-use frontend_shim::ledger::{Ledger, StoredBlock};
 use prost::Message as _;
 
-use crate::joined::JoinedChannel;
+use crate::execution::joined::JoinedChannel;
 
 /// What was found in the ledger, so that each config block is read once.
 #[derive(Debug, Default)]

@@ -4,22 +4,23 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use block_store::ledger::StoredBlock;
+use block_store::tentative_blocks::TentativeBlock;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
-use frontend_shim::certainty::Certainty;
-use frontend_shim::frame::{Bodies, Push, ToFrontend, body_source};
-use frontend_shim::ledger::StoredBlock;
-use frontend_shim::stages::Stage;
-use frontend_shim::tentative_blocks::TentativeBlock;
+use frontend_client::finality::Certainty;
+use frontend_client::message::{Bodies, Push, body_source};
+use frontend_shim::links::frame::ToFrontend;
 use mod_smart::{FrontendId, Regency};
 use prost::Message as _;
+use replica_host::stages::Stage;
 use tokio::sync::{mpsc, watch};
 
 use super::SessionHost;
 use super::rights::{NoRight, Reader, Right};
-use crate::joined::JoinedChannel;
+use crate::execution::joined::JoinedChannel;
 
 /// Pushes the blocks of one channel to one frontend, from the ledger, as fast as the frontend takes them.
 pub(super) struct Pusher {
@@ -222,13 +223,12 @@ fn signatures_of(metadata: Bytes) -> Option<Metadata> {
 mod tests {
     use std::time::Duration;
 
+    use block_store::ledger::Ledger;
     use fabric_proto::common::IdentifierHeader;
+    use replica_host::net::framing::FrameReader;
 
     use super::*;
-    use frontend_shim::framing::FrameReader;
-    use frontend_shim::ledger::Ledger;
-
-    use crate::block_catch_up::tests::world::{World, channel};
+    use crate::channels::catch_up::tests::world::{World, channel};
     use crate::sessions::Caller;
 
     /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its signer.

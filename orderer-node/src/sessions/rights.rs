@@ -21,13 +21,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
-use frontend_shim::directory::Contact;
-use frontend_shim::tls::{Spki, TlsError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use replica_host::net::directory::Contact;
+use replica_host::tls::{Spki, TlsError};
 
 use super::{Caller, SessionHost};
-use crate::joined::JoinedChannel;
+use crate::execution::joined::JoinedChannel;
 
 /// What a caller may have of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,16 +3,18 @@
 //! A frontend is named by a number that others may know, so a session is told from others by the key of the certificate that its
 //! link comes with as well: whoever names a frontend that is not his hears its answers, and takes them from nobody, however many
 //! he is. A certificate can be written in more than one way, a key cannot. Nothing bounds the sessions of one frontend but the
-//! listener's bounds ([`crate::listener::FRONTEND_PLACES`]): who is the owner is not known here, so nobody could be chosen to give way.
+//! listener's bounds ([`replica_host::net::listener::FRONTEND_PLACES`]): who is the owner is not known here, so nobody could be chosen to give way.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use frontend_shim::frame::{RequestAnswer, ToFrontend};
-use frontend_shim::tls::Spki;
+use frontend_client::message::RequestAnswer;
+use frontend_shim::links::frame::ToFrontend;
 use mod_smart::{Answer, Client, Digest, FrontendId, RequestId};
+use replica_host::Clients;
+use replica_host::tls::Spki;
 use tokio::sync::mpsc;
 
 /// The sessions that stand, by frontend. The latest session of a frontend over one key takes the place of an earlier one.
@@ -22,9 +24,9 @@ pub struct SessionTable {
     refused: AtomicU64,
 }
 
-impl SessionTable {
+impl Clients for SessionTable {
     /// Passes on what became of a request. A frontend that does not take its answers loses them and asks again.
-    pub fn answer(&self, id: RequestId, digest: Digest, answer: Answer) {
+    fn answer(&self, id: RequestId, digest: Digest, answer: Answer) {
         let Client::Frontend(frontend) = id.client else { return };
         if let Some(sessions) = self.lock().get(&frontend) {
             let answer = RequestAnswer { session: id.session, sequence: id.sequence, digest, answer };
@@ -34,7 +36,9 @@ impl SessionTable {
             }
         }
     }
+}
 
+impl SessionTable {
     /// How many sessions stand.
     #[must_use]
     pub fn count(&self) -> usize {

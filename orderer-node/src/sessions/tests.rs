@@ -4,23 +4,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::fetch::{Ask, Told};
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::block_reading::{Ask, Told};
-use frontend_shim::frame::{Bodies, Hello, Push, Read, ToFrontend, ToNode, VERSION};
-use frontend_shim::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
-use frontend_shim::keys::{Credential, FrontendKey};
-use frontend_shim::ledger::Ledger;
-use frontend_shim::tls::{self, ALPN_FRONTEND, ClientAuth, ServerTrust};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_client::message::{Bodies, Push};
+use frontend_shim::links::frame::{Hello, Read, ToFrontend, ToNode, VERSION};
+use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
+use replica_host::net::listener::{Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, ServerTrust};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
 use super::{Caller, SessionHost, serve};
-use crate::block_catch_up::tests::world::{World, channel, entry};
-use crate::listener::{Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use crate::channels::catch_up::tests::world::{World, channel, entry};
 
 /// A node that listens, with one group.
 struct Node {

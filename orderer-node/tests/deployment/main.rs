@@ -20,7 +20,7 @@ mod yaml;
 
 use std::path::{Path, PathBuf};
 
-use orderer_node::orderer_yaml::{self, Environment, Loaded};
+use orderer_node::config::orderer_yaml::{self, Environment, Loaded};
 
 /// The root of the source tree.
 fn tree() -> PathBuf {

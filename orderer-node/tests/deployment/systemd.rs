@@ -72,5 +72,5 @@ fn it_is_started_again_after_a_fault_but_not_for_ever() {
     assert!(tried < number("Unit", "StartLimitIntervalSec"), "the limit is never reached");
     assert_eq!(unit.all("Install", "WantedBy"), ["multi-user.target"]);
     // Its clients alone may be this many.
-    assert!(number("Service", "LimitNOFILE") > orderer_node::listener::GRPC_CONNECTIONS_MAX as u32);
+    assert!(number("Service", "LimitNOFILE") > replica_host::net::listener::GRPC_CONNECTIONS_MAX as u32);
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use frontend_shim::tls_identity::TlsIdentity;
+use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
 
 /// Issues certificates.

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use frontend_shim::tls::{self, ServerTrust, TlsError};
-use frontend_shim::tls_identity::TlsIdentity;
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{self, ServerTrust, TlsError};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

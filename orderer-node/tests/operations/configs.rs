@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use frontend_shim::stages::{OTHER, Stage};
 use orderer_node::operations::render;
+use replica_host::stages::{OTHER, Stage};
 
 use super::exposition::Exposition;
 use super::node::well;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use orderer_node::http_server::HttpTls;
+use orderer_node::operations::http_server::HttpTls;
 
 use super::http::authority::Authority;
 use super::http::{ask, get};
@@ -21,10 +21,10 @@ async fn a_node_that_is_well_says_so_with_the_time() {
 async fn a_channel_that_is_collected_no_more_makes_the_node_unhealthy() {
     let served = serve(None, true).await;
     served.change(|snapshot| {
-        let stopped = frontend_shim::counters::ChannelCounters {
+        let stopped = frontend_shim::links::counters::ChannelCounters {
             channel: "mychannel".to_owned(),
             stopped: Some("a fork".to_owned()),
-            ..frontend_shim::counters::ChannelCounters::default()
+            ..frontend_shim::links::counters::ChannelCounters::default()
         };
         snapshot.node.frontends[0].channels.push(stopped);
     });
@@ -165,7 +165,7 @@ async fn with_tls_probes_need_no_certificate_and_all_else_does() {
 
 #[test]
 fn the_status_command_is_told_what_the_page_is() {
-    let shown = orderer_node::status::text(&super::node::well().into_status_report());
+    let shown = orderer_node::operations::status::text(&super::node::well().into_status_report());
     for expected in [
         "CERTIFICATE server_tls of consenter 3 in mychannel HAS ENDED",
         "CERTIFICATE tls ends in 20 days",

@@ -5,22 +5,22 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fabric_proto::ChannelId;
-use frontend_shim::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::stages::{StageFigures, StageReport};
-use frontend_shim::status::{ChannelReport, CountersReport, StatusReport};
-use orderer_node::application::ApplicationCounts;
-use orderer_node::block_catch_up::CatchUpReport;
-use orderer_node::http_server::HttpTls;
-use orderer_node::listener::ListenerCounters;
-use orderer_node::mesh::{MeshDoorCounters, PeerCounters};
+use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
+use frontend_shim::process::status::{ChannelReport, CountersReport, StatusReport};
+use orderer_node::channels::catch_up::CatchUpReport;
+use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::execution::application::ApplicationCounts;
+use orderer_node::operations::http_server::HttpTls;
+use orderer_node::operations::status::{
+    GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
+};
 use orderer_node::operations::{
     self, ConsenterCertificate, DiskSpace, LogSpec, Observed, Operations, ProcessFigures, Snapshot, Version,
     WatchedCertificate,
 };
-use orderer_node::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use orderer_node::status::{
-    GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
-};
+use replica_host::mesh::{MeshDoorCounters, PeerCounters};
+use replica_host::net::listener::ListenerCounters;
+use replica_host::stages::{StageFigures, StageReport};
 use tokio_util::sync::CancellationToken;
 
 /// When every snapshot is taken.
@@ -106,7 +106,7 @@ pub fn well() -> Snapshot {
         }],
         disk: Some(DiskSpace { free_bytes: 50 << 30, total_bytes: 100 << 30 }),
         journal_disk: Some(DiskSpace { free_bytes: 5 << 30, total_bytes: 8 << 30 }),
-        log: orderer_node::logging::LogCounts::default(),
+        log: orderer_node::operations::logging::LogCounts::default(),
         process: Some(ProcessFigures { resident_bytes: 300 << 20, open_files: 64 }),
         disk_free_min_bytes: 1 << 30,
     }
@@ -144,7 +144,8 @@ fn report() -> NodeReport {
             counters,
             sections: [].into(),
         },
-        traffic: frontend_shim::status::Counters::default().traffic(&frontend_shim::channels::Channels::new().unwrap()),
+        traffic: frontend_shim::process::status::Counters::default()
+            .traffic(&frontend_shim::channels::Channels::new().unwrap()),
         groups: vec![group()],
         left_over: Vec::new(),
         resting: Vec::new(),

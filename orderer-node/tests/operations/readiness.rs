@@ -1,8 +1,8 @@
 //! `/readyz`: each reason for which a part of the node is of no use, and nothing else.
 
-use orderer_node::block_catch_up::{CatchUpReport, ChannelReport};
+use orderer_node::channels::catch_up::{CatchUpReport, ChannelReport};
+use orderer_node::channels::participation::{ChannelStatus, ConsensusRelation};
 use orderer_node::operations::{Snapshot, readiness};
-use orderer_node::participation::{ChannelStatus, ConsensusRelation};
 use serde_json::json;
 
 use super::http::get;

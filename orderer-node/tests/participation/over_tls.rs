@@ -1,7 +1,7 @@
 //! With TLS the API wants a certificate of an authority that the configuration names.
 
-use orderer_node::http_server::HttpTls;
-use orderer_node::participation::{self, ParticipationSettings};
+use orderer_node::channels::participation::{self, ParticipationSettings};
+use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
 use super::http::authority::Authority;

@@ -1,6 +1,8 @@
 //! GET: listing channels, looking at one, fetching blocks; and what is refused before any channel is asked.
 
-use orderer_node::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, ParticipationSettings};
+use orderer_node::channels::participation::{
+    ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, ParticipationSettings,
+};
 
 use super::http::{ask, get};
 use super::registrar::{block, info, serve, serve_with};

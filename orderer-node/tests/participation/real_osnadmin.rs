@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use fabric_proto::common::HeaderType;
-use orderer_node::http_server::HttpTls;
-use orderer_node::participation::{self, ParticipationSettings};
+use orderer_node::channels::participation::{self, ParticipationSettings};
+use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
 use super::http::authority::Authority;

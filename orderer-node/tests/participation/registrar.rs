@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use fabric_proto::common::{Block, BlockHeader, ConfigGroup, ConfigUpdate, ConfigUpdateEnvelope, Envelope};
-use fabric_proto::common::{ChannelHeader, Header, HeaderType, Payload};
+use fabric_proto::common::{
+    Block, BlockHeader, ChannelHeader, ConfigGroup, ConfigUpdate, ConfigUpdateEnvelope, Envelope, Header, HeaderType,
+    Payload,
+};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use orderer_node::participation::{
+use orderer_node::channels::participation::{
     self, BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError,
     ParticipationSettings, Registrar, RemoveError, UpdateError,
 };

@@ -1,7 +1,7 @@
 //! POST, PUT and DELETE: joining, updating, removing, and every form that is none.
 
 use fabric_proto::common::HeaderType;
-use orderer_node::participation::{JoinError, RemoveError, UpdateError};
+use orderer_node::channels::participation::{JoinError, RemoveError, UpdateError};
 
 use super::http::{Answer, Ask, ask, get};
 use super::registrar::{GENESIS, Served, serve, update_envelope};

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block;
 use fabric_proto::common::{
@@ -10,9 +11,8 @@ use fabric_proto::common::{
     SignatureHeader,
 };
 use fabric_proto::metadata::{block_metadata, metadata_value, signatures_slot};
-use frontend_shim::ledger::Ledger;
-use frontend_shim::local_msp::LocalMsp;
-use frontend_shim::signing::SigningIdentity;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
 
 /// The channel that the real blocks belong to.

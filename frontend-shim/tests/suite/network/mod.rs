@@ -6,6 +6,8 @@ pub mod world;
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::group::{OrderingGroup, ordering_group_after};
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::{
     ApplicationOrganizationProfile, BatchSize, BftOptions, ChannelConfig, ConfigContent, ConsenterProfile,
@@ -19,19 +21,18 @@ use fabric_proto::common::{
 use fabric_proto::low_s::{Curve, to_low_s};
 use fabric_proto::metadata::{SignerHeader, block_metadata, metadata_value, signature_preimage, signatures_slot};
 use fabric_proto::orderer::BatchTimeout;
-use frontend_shim::certainty::Certainty;
+use frontend_client::finality::Certainty;
+use frontend_client::message::{Bodies, Push};
 use frontend_shim::channels::{Channel, Channels};
-use frontend_shim::frame::{Bodies, Hello, Opened, Push, ToFrontend, ToNode, VERSION, Welcome};
-use frontend_shim::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
-use frontend_shim::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
-use frontend_shim::group::{OrderingGroup, ordering_group_after};
-use frontend_shim::group_settings::GroupSettings;
-use frontend_shim::ledger::Ledger;
-use frontend_shim::signing::{SigningIdentity, SigningKey};
-use frontend_shim::tls_identity::TlsIdentity;
+use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
+use frontend_shim::links::frame::{Hello, Opened, ToFrontend, ToNode, VERSION, Welcome};
+use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use mod_smart::{Answer, GroupId, ReplicaId, Request, Sealed, View};
 use prost::Message as _;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SigningKey as _};
+use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
+use replica_host::settings::GroupSettings;
+use replica_host::tls::identity::TlsIdentity;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
 
@@ -312,7 +313,7 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
 
     pub async fn answer(&mut self, request: &Sealed<Request>, answer: Answer) {
         let id = request.value().id;
-        let answer = frontend_shim::frame::RequestAnswer {
+        let answer = frontend_client::message::RequestAnswer {
             session: id.session,
             sequence: id.sequence,
             digest: request.digest(),

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use block_store::ledger::Ledger;
 use fabric_channel::BlockVerifier;
 use fabric_proto::common::Block;
+use frontend_client::message::{Bodies, Push, body_source};
 use frontend_shim::channels::ChannelState;
-use frontend_shim::frame::{Bodies, Push, ToFrontend, body_source};
-use frontend_shim::frontend::FrontendHandle;
-use frontend_shim::ledger::Ledger;
+use frontend_shim::links::frame::ToFrontend;
+use frontend_shim::links::frontend::FrontendHandle;
 use prost::Message as _;
 use tokio::io::DuplexStream;
 

@@ -8,7 +8,7 @@ use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::metadata::block_metadata;
 use fabric_proto::{ChannelId, Envelope};
-use frontend_shim::broadcast::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
 use frontend_shim::channels::{Channel, Channels};
 use futures::future::BoxFuture;
 use prost::Message as _;

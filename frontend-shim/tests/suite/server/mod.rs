@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use block_store::ledger::{Ledger, LedgerOptions};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -16,13 +17,12 @@ use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorR
 use fabric_proto::orderer::seek_position::Type as Position;
 use fabric_proto::orderer::{SeekInfo, SeekNewest, SeekNextCommit, SeekOldest, SeekPosition, SeekSpecified};
 use frontend_shim::admission::Signer;
-use frontend_shim::broadcast::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::api::client::{AtomicBroadcastClient, deliver_response};
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::channels::{Channel, ChannelState, Channels};
-use frontend_shim::client::{AtomicBroadcastClient, deliver_response};
-use frontend_shim::deliver::ClientConnection;
-use frontend_shim::ledger::{Ledger, LedgerOptions};
-use frontend_shim::service::{Service, ServiceLimits};
-use frontend_shim::status::Counters;
+use frontend_shim::process::status::Counters;
 use futures::future::BoxFuture;
 use futures::stream::{Stream, StreamExt};
 use futures::task::AtomicWaker;

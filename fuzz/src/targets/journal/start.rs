@@ -1,7 +1,7 @@
 //! The file that says where a journal begins, in front of a journal that was not truncated.
 
 use mod_smart::Record;
-use orderer_node::disk::MemDisk;
+use replica_host::disk::MemDisk;
 
 use super::{PRISTINE, contents, open, open_and_go_on, size};
 use crate::fixtures::GROUP;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use frontend_shim::node_limits::BODY_AFTER_MIN;
+use frontend_client::limits::BODY_AFTER_MIN;
 use mod_smart::{FrontendId, Regency, ReplicaId, Sequence, Time, View, Voters};
 
 use super::frame::{Push, Standing};

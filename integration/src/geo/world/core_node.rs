@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use blockcutter::{Ahead, CutBlock, Ordering, Output};
-use frontend_shim::frame::body_source;
+use frontend_client::message::body_source;
 use mod_smart::message::DecidedBatch;
 use mod_smart::{Action, Decision, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Time, View};
 

@@ -54,7 +54,7 @@ pub enum Load {
 pub enum Bodies {
     /// Every replica, as in the thesis.
     Everybody,
-    /// One replica, which rotates; the others send what they signed. See `frontend_shim::frame::body_source`.
+    /// One replica, which rotates; the others send what they signed. See `frontend_client::message::body_source`.
     InTurn,
     /// Nobody: the client shares the ledger of a node.
     Embedded,

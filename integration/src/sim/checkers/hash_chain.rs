@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use frontend_shim::certainty::Certainty;
+use frontend_client::finality::Certainty;
 use mod_smart::ReplicaId;
 
 use super::{Checker, Observation, Scene};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use mod_smart::{Limits, View};
-use orderer_node::journal::JournalOptions;
+use replica_host::journal::JournalOptions;
 
 use crate::sim::Outcome;
 use crate::sim::clocks::Clocks;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use blockcutter::{Command, command};
-use frontend_shim::frame::ToNode;
+use frontend_shim::links::frame::ToNode;
 use futures::future::join_all;
 use integration::site::wait_until;
 use mod_smart::{Client, Request, RequestId, Sequence, SessionId};

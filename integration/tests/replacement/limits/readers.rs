@@ -1,10 +1,10 @@
 //! What readers of Deliver that stop can keep in a node's memory.
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader, MetadataSignature};
 use fabric_proto::metadata::{block_metadata, metadata_value, signatures_slot};
-use frontend_shim::ledger::Ledger;
 use futures::future::join_all;
 use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::Block;
-use frontend_shim::ledger::Ledger;
 use integration::site::wait_until;
 use prost::Message as _;
 

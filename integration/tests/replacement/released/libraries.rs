@@ -1,5 +1,5 @@
 //! What the library crates of the first release offer at their roots. The compiler is the test.
-#![allow(unused_imports)]
+#![allow(unused_imports, deprecated)]
 
 mod of_blockcutter {
     use blockcutter::{

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use fabric_channel::{ChannelConfig, ConsensusType, Principal, Role};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
-use frontend_shim::group_settings::GroupSettings;
 use prost::Message as _;
+use replica_host::settings::GroupSettings;
 
 use super::super::data_folder::{DataFolder, Material};
 use super::super::fleet::check_ports;

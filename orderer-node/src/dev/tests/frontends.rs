@@ -7,8 +7,8 @@ use std::path::Path;
 use blockcutter::Verification;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use fabric_proto::ChannelId;
-use frontend_shim::config::{ListenerSettings, Settings};
-use frontend_shim::group_settings::GroupSettings;
+use frontend_shim::process::config::{ListenerSettings, Settings};
+use replica_host::settings::GroupSettings;
 
 use super::super::data_folder::{DataFolder, Material};
 use super::super::fleet::check_ports;

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use fabric_channel::Certificate;
 use fabric_proto::low_s::{Curve, is_low_s};
-use frontend_shim::tls::{self, ALPN_GRPC, ClientAuth, ServerTrust};
-use frontend_shim::tls_identity::{TlsIdentity, load_certificates};
+use frontend_shim::identity::local_msp::LocalMsp;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use replica_host::tls::{self, ALPN_GRPC, ClientAuth, ServerTrust};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::super::crypto_folder;
 use super::super::genesis::{ORDERER_MSP_ID, PEER_MSP_ID};
 use super::{fabric, reason};
-use crate::keys::LocalMsp;
 
 const ORDERERS: &str = "ordererOrganizations/orderer.example.com";
 const PEERS: &str = "peerOrganizations/org1.example.com";

@@ -1,14 +1,13 @@
 //! What the nodes of a network are told to share.
 
 use clap::Parser as _;
-use frontend_shim::config::Settings;
-use frontend_shim::group_settings::GroupSettings;
+use frontend_shim::process::config::Settings;
+use replica_host::settings::GroupSettings;
 
-use super::super::DevArgs;
 use super::super::data_folder::DataFolder;
 use super::super::network::Network;
 use super::super::plan::ChannelOptions;
-use super::super::{frontends, node_config};
+use super::super::{DevArgs, frontends, node_config};
 use super::{options, reason};
 use crate::config::Config;
 

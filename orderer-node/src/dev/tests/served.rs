@@ -3,18 +3,19 @@
 
 use std::collections::HashSet;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::{ChannelId, metadata};
-use frontend_shim::broadcast::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::api::service::Service;
 use frontend_shim::channels::{ChannelState, Channels};
-use frontend_shim::ledger::Ledger;
-use frontend_shim::service::Service;
-use frontend_shim::status::Counters;
+use frontend_shim::process::status::Counters;
 use futures::future::BoxFuture;
 use prost::Message as _;
 use tokio::net::UnixListener;

@@ -2,7 +2,7 @@
 
 use super::families::{Families, Sample};
 use crate::operations::Snapshot;
-use crate::status::OrderingReport;
+use crate::operations::status::OrderingReport;
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let joined = || snapshot.channels.iter();

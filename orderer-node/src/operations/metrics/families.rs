@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use frontend_shim::traffic::{BOUNDS_MICROS, HistogramSnapshot};
+use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
 
 /// Families, in the order in which they were added. Each is there once, with all its samples.
 #[derive(Default)]

@@ -1,10 +1,10 @@
 //! The client side: Broadcast, Deliver, connections, and what this node's frontends have seen of each node.
 
-use frontend_shim::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::traffic::{BroadcastSnapshot, TrafficSnapshot};
+use frontend_shim::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
+use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
-use crate::status::NodeReport;
+use crate::operations::status::NodeReport;
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);
@@ -112,7 +112,7 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
         each(&|node| Sample::new(node.pushes)),
     );
     let faults = numbered().flat_map(|(at, node)| {
-        grievances(node).map(|(kind, count)| named(Sample::new(count), at, node).label("kind", kind))
+        misbehaviour_counts(node).map(|(kind, count)| named(Sample::new(count), at, node).label("kind", kind))
     });
     families.counter(
         "ordering_frontend_faults",
@@ -122,7 +122,7 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
 }
 
 /// What is held against a node, each with a word for labels.
-fn grievances(node: &NodeCounters) -> [(&'static str, u64); 7] {
+fn misbehaviour_counts(node: &NodeCounters) -> [(&'static str, u64); 7] {
     [
         ("bad_signature", node.wrong_signatures),
         ("mismatching_block", node.wrong_headers),

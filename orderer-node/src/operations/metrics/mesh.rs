@@ -1,9 +1,10 @@
 //! Connections with other nodes, and what was turned away at the doors.
 
+use replica_host::mesh::PeerCounters;
+
 use super::families::{Families, Sample};
 use super::groups::{node, of_group};
-use crate::mesh::PeerCounters;
-use crate::status::NodeReport;
+use crate::operations::status::NodeReport;
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     let links = || report.groups.iter().flat_map(|group| &group.mesh);

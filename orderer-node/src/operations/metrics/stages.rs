@@ -1,6 +1,6 @@
 //! What the process uses of its processors, and what for.
 
-use frontend_shim::stages::StageReport;
+use replica_host::stages::StageReport;
 
 use super::families::{Families, Sample};
 

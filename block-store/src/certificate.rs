@@ -1,0 +1,227 @@
+//! What certifies a block: one rule for whoever collects signatures one by one ([`frontend_client::tally`]) and for whoever is handed a
+//! whole set that somebody else has collected.
+//!
+//! The signatures verify over one header and one metadata value; their signers satisfy the channel's BlockValidation policy,
+//! because peers will ask for that; *and* the members who made them are enough for the protocol:
+//!
+//! - **Where members lie**, a quorum by weight. `f + 1` would do for blocks that are decided, but some are final before that, and
+//!   by a quorum only; a signature does not say which of the two its signer meant.
+//! - **Where members only crash**, one of them: whoever says that a block is decided has told the truth.
+//!
+//! **On type etcdraft** the configuration does not say by which identity a consenter signs. A collector knows from whose link a
+//! signature came, and so what it weighs. Whoever is handed a set does not, and asks for `f + 1` distinct signers in the place
+//! of a quorum, all of organisations that run orderers. That refuses nothing that was collected, since every quorum has more heads
+//! than that, whatever it weighs. And it is safe: one of them is correct and has signed what is decided, or what will be, because
+//! members sign earlier only on channels whose policy nobody but a quorum satisfies ([`crate::group::policy`]). Organisations that
+//! pass for several signers with certificates of their own making deceive the peers of such a channel as well: there the policy
+//! alone counts. Who knows a block's header by its hash can be deceived about the metadata value alone, and compares the config
+//! block that it names with the one that he knows. Consenters that share one identity are one signer: their blocks may have to be
+//! certified anew where they are fetched.
+
+#[cfg(test)]
+mod tally_tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fabric_channel::{BlockVerifier, ChannelConfig, VerifiedSigner};
+use fabric_proto::common::{BlockHeader, Metadata, MetadataSignature};
+use fabric_proto::metadata::signatures_slot;
+use frontend_client::message::Push;
+use frontend_client::tally::{Certified, SignatureJudge};
+use mod_smart::{FaultModel, ReplicaId, Voters};
+use prost::Message as _;
+use replica_host::stages::Stage;
+
+use crate::consenter_history::{HistoryError, config_of, last_config};
+use crate::group::OrderingGroup;
+use crate::ledger::Ledger;
+
+/// Who may sign blocks under one configuration of a channel, and whose signatures certify one.
+#[derive(Debug)]
+pub struct Judge {
+    group: Arc<OrderingGroup>,
+    verifier: BlockVerifier,
+    /// Does the configuration say by which identity each consenter signs?
+    names_signers: bool,
+    /// The MSPs of the organisations that run orderers.
+    orderer_msps: BTreeSet<String>,
+}
+
+/// Why there is no judge for a block.
+#[derive(Debug, thiserror::Error)]
+pub enum JudgeError {
+    /// The ledger does not tell the configuration.
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// Its consenters are others.
+    #[error("config block {0} gives the channel to another ordering group")]
+    Moved(u64),
+}
+
+impl Judge {
+    /// The judge for blocks under this configuration, which `group` orders.
+    #[must_use]
+    pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
+        let names_signers = config.consenters().iter().all(|consenter| consenter.identity.is_some());
+        let organizations = config.orderer_organizations().values();
+        let orderer_msps = organizations.map(|organization| organization.msp_id.clone()).collect();
+        Self { group, verifier: BlockVerifier::new(config), names_signers, orderer_msps }
+    }
+
+    /// The judge for the block after `last`: the configuration is the one in force there, which the ledger has.
+    ///
+    /// # Errors
+    /// See [`JudgeError`].
+    pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<(Self, ChannelConfig), JudgeError> {
+        let last_config = last_config(ledger, last)?;
+        let config = config_of(ledger, last_config)?;
+        if !group.is_of(&config) {
+            return Err(JudgeError::Moved(last_config));
+        }
+        Ok((Self::new(&config, group.clone()), config))
+    }
+
+    /// Do the signatures of these members certify a block?
+    fn are_enough<'a>(&self, members: Voters, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
+        self.group.view().is_delivery_quorum(members) && self.satisfy_policy(signers)
+    }
+
+    /// The same where nobody can tell which members these distinct signers are.
+    fn are_enough_unnamed(&self, signers: &[VerifiedSigner]) -> bool {
+        let view = self.group.view();
+        let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
+        // Heads are counted, so any will do.
+        let heads = view.replicas().zip(orderers).map(|(head, _)| head).collect();
+        let is_one_correct = match view.fault_model() {
+            FaultModel::Byzantine => view.is_any_correct(heads),
+            FaultModel::Crash => view.is_delivery_quorum(heads),
+        };
+        is_one_correct && self.satisfy_policy(signers)
+    }
+
+    fn satisfy_policy<'a>(&self, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
+        let signers: Vec<VerifiedSigner> = signers.into_iter().cloned().collect();
+        self.verifier.policy().is_satisfied(&signers)
+    }
+
+    fn member(&self, signer: &VerifiedSigner) -> Option<ReplicaId> {
+        self.group.replica_of(self.verifier.signer_of(signer)?)
+    }
+}
+
+/// A block signature that is good.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Signed {
+    signer: VerifiedSigner,
+    signature: MetadataSignature,
+}
+
+/// The content of the signatures slot of a certified block.
+#[must_use]
+pub fn slot0(certified: &Certified<Signed>) -> Bytes {
+    let signatures = certified.signatures.iter().map(|signed| signed.signature.clone()).collect();
+    signatures_slot(certified.value.clone(), signatures)
+}
+
+/// For whoever collects signatures from the members themselves.
+impl SignatureJudge for Judge {
+    type Signed = Signed;
+
+    fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Signed, String> {
+        let signature = MetadataSignature::decode(push.signature.clone()).map_err(|error| error.to_string())?;
+        let verifying = || self.verifier.verify_signature(header_der, &push.metadata_value, &signature);
+        let signer = Stage::VerifyBlock.within(verifying).map_err(|reject| reject.to_string())?;
+        if self.names_signers && self.member(&signer) != Some(replica) {
+            return Err("it is another node's signature".to_owned());
+        }
+        Ok(Signed { signer, signature })
+    }
+
+    fn certifies<'a>(&self, replicas: Voters, signed: impl Iterator<Item = &'a Signed>) -> bool {
+        self.are_enough(replicas, signed.map(|signed| &signed.signer))
+    }
+}
+
+/// Judges whole sets of signatures under one configuration, as somebody hands them over who had collected them.
+#[derive(Debug)]
+pub struct CertificateJudge(Judge);
+
+/// What a set of signatures is worth.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It certifies the block.
+    Certified,
+    /// All are good, and too few: the block was not certified where it comes from.
+    TooFew,
+    /// One of them is not good: no correct node hands out such a set.
+    Wrong(String),
+}
+
+impl CertificateJudge {
+    /// The judge for the block after `last`, under the configuration in force there, which the ledger has.
+    ///
+    /// # Errors
+    /// There is none, see [`JudgeError`].
+    pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, JudgeError> {
+        Judge::after(ledger, last, group).map(|(judge, _)| Self(judge))
+    }
+
+    /// Judges the content of the signatures slot of the block with this header.
+    #[must_use]
+    pub fn judge(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
+        let Self(judge) = self;
+        let members = judge.group.view().n();
+        if slot0.signatures.len() > members {
+            return Verdict::Wrong(format!("{} signatures of {members} nodes", slot0.signatures.len()));
+        }
+        let (der, mut signers) = (header.der(), Vec::new());
+        for signature in &slot0.signatures {
+            match judge.verifier.verify_signature(&der, &slot0.value, signature) {
+                Ok(signer) if !signers.contains(&signer) => signers.push(signer),
+                Ok(_) if judge.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
+                Ok(_) => {}
+                Err(reject) => return Verdict::Wrong(reject.to_string()),
+            }
+        }
+        let is_certified = if judge.names_signers {
+            judge.are_enough(signers.iter().filter_map(|signer| judge.member(signer)).collect(), &signers)
+        } else {
+            judge.are_enough_unnamed(&signers)
+        };
+        if is_certified { Verdict::Certified } else { Verdict::TooFew }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use bytes::Bytes;
+    use fabric_proto::common::Block;
+    use fabric_proto::metadata::parse_signatures_slot;
+
+    use super::*;
+    use crate::group::ordering_group;
+
+    /// Of a chain that Fabric's own orderers signed.
+    fn real(number: u64) -> Block {
+        let path = format!("{}/../frontend-shim/tests/data/chain/{number}.block", env!("CARGO_MANIFEST_DIR"));
+        Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap()
+    }
+
+    #[test]
+    fn where_signers_are_not_named_only_those_of_organisations_that_run_orderers_count() {
+        let config = ChannelConfig::from_block(&real(0)).unwrap();
+        let mut judge = Judge::new(&config, Arc::new(ordering_group(&config).unwrap()));
+        let block = real(2);
+        let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
+        let der = block.header.unwrap().der();
+        let verify = |signature| judge.verifier.verify_signature(&der, &slot0.value, signature).unwrap();
+        let signers: Vec<_> = slot0.signatures.iter().map(verify).collect();
+        assert!(judge.are_enough_unnamed(&signers));
+        judge.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
+        assert!(signers.iter().all(|signer| signer.identity().msp_id() != "Org1MSP"));
+        assert!(judge.satisfy_policy(&signers) && !judge.are_enough_unnamed(&signers));
+    }
+}

@@ -1,0 +1,156 @@
+//! The tally of `frontend-client` with this crate's rule, on blocks that Fabric's orderers signed.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use crate::certificate::Judge;
+use crate::group::ordering_group;
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::{Block, Metadata, MetadataSignature};
+use fabric_proto::metadata::{SignerHeader, parse_signatures_slot};
+use prost::Message as _;
+
+use bytes::Bytes;
+use frontend_client::finality::Certainty;
+use frontend_client::message::Push;
+use frontend_client::misbehaviour::Misbehaviour;
+use frontend_client::tally::Tally;
+use mod_smart::ReplicaId;
+
+/// Block `number` of a chain that Fabric's own orderers signed, as each of its signers would have pushed it.
+fn real(number: u64) -> (Vec<(ReplicaId, Push)>, Metadata, [u8; 32]) {
+    let path = format!("{}/../frontend-shim/tests/data/chain/{number}.block", env!("CARGO_MANIFEST_DIR"));
+    let block = Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap();
+    let header = block.header.clone().unwrap();
+    let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
+    let pushes = slot0.signatures.iter().map(|signature| {
+        let SignerHeader::Identifier(signer) = SignerHeader::of(signature) else { panic!("a v3 block") };
+        let signer = fabric_proto::common::IdentifierHeader::decode(signer).unwrap().identifier;
+        let push = Push {
+            channel: "bftch".parse().unwrap(),
+            number,
+            certainty: Certainty::Decided,
+            previous_hash: header.previous_hash[..].try_into().unwrap(),
+            data_hash: header.data_hash[..].try_into().unwrap(),
+            metadata_value: slot0.value.clone(),
+            signature: signature.encode_to_vec().into(),
+            body: None,
+        };
+        (ReplicaId(signer as u16 - 1), push)
+    });
+    (pushes.collect(), slot0.clone(), header.previous_hash[..].try_into().unwrap())
+}
+
+fn judge() -> Judge {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../frontend-shim/tests/data/chain/0.block");
+    let genesis = Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap();
+    let config = ChannelConfig::from_block(&genesis).unwrap();
+    Judge::new(&config, Arc::new(ordering_group(&config).unwrap()))
+}
+
+#[test]
+fn real_blocks_are_certified_by_exactly_their_signers() {
+    let judge = judge();
+    for number in 1..=4 {
+        let (pushes, slot0, previous_hash) = real(number);
+        let mut tally = Tally::new(number, previous_hash);
+        for (replica, push) in &pushes {
+            assert_eq!(tally.certified(&judge), None, "a quorum is needed");
+            tally.examine(*replica, push, &judge).unwrap();
+            tally.examine(*replica, push, &judge).unwrap();
+        }
+        let certified = tally.certified(&judge).unwrap();
+        assert_eq!(certified.voters, pushes.iter().map(|(replica, _)| *replica).collect());
+        assert_eq!(certified.value, slot0.value);
+        let is_in =
+            |signature: &MetadataSignature| certified.signatures.iter().any(|signed| signed.signature == *signature);
+        assert!(slot0.signatures.iter().all(is_in));
+        assert!(tally.dissenters(&certified).is_empty());
+    }
+}
+
+#[test]
+fn a_signature_counts_for_its_signer_its_header_and_its_value_only() {
+    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (signer, push) = &pushes[0];
+    let examine = |replica: ReplicaId, push: &Push| {
+        let mut tally = Tally::new(2, previous_hash);
+        let outcome = tally.examine(replica, push, &judge);
+        assert!(tally.headers() == usize::from(outcome.is_ok()));
+        outcome.map_err(|(misbehaviour, _)| misbehaviour)
+    };
+    assert_eq!(examine(*signer, push), Ok(()));
+    let another = ReplicaId((signer.0 + 1) % 4);
+    assert_eq!(examine(another, push), Err(Misbehaviour::WrongSignature));
+    let changed = Push { metadata_value: Bytes::from_static(b"\x0a\x00"), ..push.clone() };
+    assert_eq!(examine(*signer, &changed), Err(Misbehaviour::WrongSignature));
+    let changed = Push { data_hash: [1; 32], ..push.clone() };
+    assert_eq!(examine(*signer, &changed), Err(Misbehaviour::WrongSignature));
+    let changed = Push { previous_hash: [1; 32], ..push.clone() };
+    assert_eq!(examine(*signer, &changed), Err(Misbehaviour::WrongHeader));
+    let mut tally = Tally::new(3, previous_hash);
+    assert!(tally.examine(*signer, push, &judge).is_err(), "under another number");
+}
+
+/// WHEAT: thesis 5.3.2, and protocol.md, "Tentative blocks".
+#[test]
+fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
+    use Certainty::{Decided, Tentative};
+    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (zero, one) = (Tentative(mod_smart::Regency(0)), Tentative(mod_smart::Regency(1)));
+    let voters = |certainties: [Certainty; 3]| {
+        let mut tally = Tally::new(2, previous_hash);
+        for ((replica, push), certainty) in pushes.iter().zip(certainties) {
+            tally.examine(*replica, &Push { certainty, ..push.clone() }, &judge).unwrap();
+        }
+        tally.certified(&judge).map(|certified| certified.voters.len())
+    };
+    assert_eq!(pushes.len(), 3);
+    assert_eq!(voters([zero, zero, zero]), Some(3));
+    assert_eq!(voters([zero, zero, Decided]), Some(3));
+    assert_eq!(voters([one, Decided, Decided]), Some(3));
+    assert_eq!(voters([zero, zero, one]), None, "two regencies");
+    assert_eq!(voters([zero, one, Decided]), None, "two regencies");
+}
+
+#[test]
+fn a_node_that_becomes_sure_is_believed_without_another_signature() {
+    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let regencies = [0, 1, 2].map(|regency| Certainty::Tentative(mod_smart::Regency(regency)));
+    let mut tally = Tally::new(2, previous_hash);
+    for ((replica, push), certainty) in pushes.iter().zip(regencies) {
+        tally.examine(*replica, &Push { certainty, ..push.clone() }, &judge).unwrap();
+    }
+    for (replica, push) in &pushes[..2] {
+        assert_eq!(tally.certified(&judge), None);
+        let again = Push { signature: Bytes::from_static(b"another"), ..push.clone() };
+        tally.examine(*replica, &again, &judge).unwrap();
+    }
+    assert!(tally.certified(&judge).is_some());
+}
+
+#[test]
+fn a_tentative_push_that_follows_a_block_that_was_taken_back_is_nothing_to_complain_of() {
+    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let mut tally = Tally::new(2, previous_hash);
+    let (replica, push) = &pushes[0];
+    let certainty = Certainty::Tentative(mod_smart::Regency(0));
+    let stale = Push { previous_hash: [3; 32], certainty, ..push.clone() };
+    assert_eq!(tally.examine(*replica, &stale, &judge), Ok(()));
+    assert_eq!(tally.examine(*replica, push, &judge), Ok(()));
+    assert_eq!(tally.headers(), 1);
+}
+
+#[test]
+fn a_first_wrong_push_is_the_only_one_of_its_node() {
+    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let mut tally = Tally::new(2, previous_hash);
+    let (signer, push) = &pushes[0];
+    let wrong = Push { data_hash: [1; 32], ..push.clone() };
+    assert!(tally.examine(*signer, &wrong, &judge).is_err());
+    assert_eq!(tally.examine(*signer, push, &judge), Ok(()), "not looked at");
+    for (replica, push) in &pushes[1..] {
+        tally.examine(*replica, push, &judge).unwrap();
+    }
+    assert_eq!(tally.certified(&judge), None);
+}

@@ -1,0 +1,109 @@
+//! A ledger with a damaged record goes on with what comes before it.
+//!
+//! The damaged segment and those behind it get names that begin with `damaged-` and stay in the folder, for whoever wants to know what
+//! happened. A crash on the way leaves a file `.front` that the next start puts in its place.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use replica_host::disk::{Disk, DiskError, DiskFile};
+
+use super::segment::{self, HEAD_BYTES};
+use super::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
+
+/// What a damaged ledger lost when it was opened.
+#[derive(Debug)]
+pub struct Damage {
+    /// The first damage that was met.
+    pub found: LedgerError,
+    /// What the names of the files begin with that were set aside.
+    pub set_aside: String,
+}
+
+impl Ledger {
+    /// Opens the ledger in `dir` with the usual options. If it is damaged, the blocks before the damage stay and the rest is set aside:
+    /// it has to come from elsewhere.
+    pub fn open_front(dir: &Path) -> Result<(Self, Option<Damage>), LedgerError> {
+        Self::open_front_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())
+    }
+
+    /// The same on any disk, as with [`Ledger::open_on`].
+    pub fn open_front_on(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: LedgerOptions,
+    ) -> Result<(Self, Option<Damage>), LedgerError> {
+        let prefix = unused_prefix(&*disk)?;
+        let mut first = None;
+        loop {
+            let found = match Self::open_on(Arc::clone(&disk), dir, options) {
+                Ok(ledger) => return Ok((ledger, first.map(|found| Damage { found, set_aside: prefix }))),
+                Err(found) => found,
+            };
+            let LedgerError::Damaged { file, offset, .. } = &found else { return Err(found) };
+            let segment = file.file_name().and_then(|name| segment::segment_number(name.to_str()?));
+            let Some(segment) = segment else { return Err(found) };
+            set_aside_from(&*disk, &prefix, segment, *offset)?;
+            first.get_or_insert(found);
+        }
+    }
+}
+
+/// Leaves nothing in the ledger from this offset of this segment on.
+fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> Result<(), DiskError> {
+    let name = segment::segment_name(segment);
+    let mut behind: Vec<String> = disk.list()?;
+    behind.retain(|name| segment::segment_number(name).is_some_and(|number| number >= segment));
+    behind.sort_unstable();
+    let front = if offset > HEAD_BYTES as u64 { Some(copy_front(disk, &name, offset)?) } else { None };
+    // From the last one on: a ledger without one in the middle would count as damaged there.
+    for name in behind.iter().rev() {
+        disk.rename(name, &format!("{prefix}{name}"))?;
+    }
+    summary::forget(disk, segment)?;
+    if let Some(front) = front {
+        disk.rename(&front, &name)?;
+    }
+    disk.sync_names()
+}
+
+/// Ends what a crash interrupted: the front of a damaged segment takes its place if that is empty, and is of no use if not.
+pub(super) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
+    let names = disk.list()?;
+    for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
+        if names.iter().any(|other| other == name) {
+            disk.remove(front)?;
+        } else {
+            disk.rename(front, name)?;
+        }
+        disk.sync_names()?;
+    }
+    Ok(())
+}
+
+/// The bytes before this offset in a file of their own: those behind it may not even be readable.
+fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskError> {
+    let front = format!("{name}{FRONT}");
+    disk.remove(&front)?;
+    let (from, to): (Arc<dyn DiskFile>, _) = (disk.open(name)?, disk.create(&front)?);
+    let (mut buffer, mut at) = (vec![0; COPY_BYTES.min(offset as usize)], 0);
+    while at < offset {
+        let part = &mut buffer[..COPY_BYTES.min((offset - at) as usize)];
+        from.read_at(at, part)?;
+        to.write_at(at, part)?;
+        at += part.len() as u64;
+    }
+    to.sync()?;
+    disk.sync_names()?;
+    Ok(front)
+}
+
+/// What no name begins with yet.
+fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
+    let names = disk.list()?;
+    let mut prefixes = (0_u64..).map(|number| format!("damaged-{number}-"));
+    Ok(prefixes.find(|prefix| !names.iter().any(|name| name.starts_with(prefix))).unwrap_or_default())
+}
+
+const FRONT: &str = ".front";
+const COPY_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,240 @@
+//! The segment files of one ledger as one growing sequence of records.
+//!
+//! Records are written at positions, so a write that failed half-way is overwritten by the next one. After a failed
+//! sync nobody knows what is on the disk: everything that follows is refused until the ledger is opened again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
+
+use super::budget::{Budget, Share};
+use super::error::EIO;
+use super::segment::{self, BadRecord, Head, Kind, Record};
+use super::{LedgerError, summary};
+use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
+
+/// Where a record is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub segment: u32,
+    pub offset: u32,
+    pub len: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Files {
+    disk: Arc<dyn Disk>,
+    /// Where that is, for errors.
+    dir: PathBuf,
+    segment_bytes: u64,
+    head: Head,
+    tail: Arc<dyn DiskFile>,
+    /// The same file, opened for those who sync without the lock: the system tells each opening of an error once, and one that
+    /// these hear of must not be kept from whoever leaves the segment.
+    tail_for_sync: Arc<dyn DiskFile>,
+    tail_len: u64,
+    /// Length of the tail when it was last made durable.
+    synced_len: u64,
+    /// How a write to the disk failed.
+    failure: Option<io::ErrorKind>,
+    /// Segments that became full since the ledger was opened, and have no summary yet.
+    full: Vec<u32>,
+    open: BTreeMap<u32, Arc<dyn DiskFile>>,
+    /// How many those are.
+    opened: Share,
+}
+
+/// The last segment.
+#[derive(Debug)]
+pub(super) struct Tail {
+    pub head: Head,
+    pub file: Arc<dyn DiskFile>,
+    /// All of it is durable.
+    pub len: u64,
+}
+
+impl Files {
+    /// Goes on after the last segment.
+    pub fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64, tail: Tail) -> Result<Self, DiskError> {
+        let Tail { head, file, len } = tail;
+        Ok(Self {
+            tail_for_sync: disk.open(&segment::segment_name(head.number))?,
+            disk,
+            dir,
+            segment_bytes,
+            head,
+            tail: file,
+            tail_len: len,
+            synced_len: len,
+            failure: None,
+            full: Vec::new(),
+            open: BTreeMap::new(),
+            opened: OPEN.share(),
+        })
+    }
+
+    /// Writes a record; it is durable after the next sync.
+    pub fn append(&mut self, kind: Kind, number: u64, payload: &[u8]) -> Result<Position, LedgerError> {
+        self.refuse_after_failure()?;
+        if self.tail_len >= self.segment_bytes {
+            self.begin_segment()?;
+        }
+        let len = segment::write_record(&*self.tail, self.tail_len, kind, number, payload)?;
+        // Both fit: the limits bound a segment below 4 GiB.
+        let position = Position { segment: self.head.number, offset: self.tail_len as u32, len: len as u32 };
+        self.tail_len += len as u64;
+        Ok(position)
+    }
+
+    /// The file of a segment, opened if need be, and its path for errors.
+    pub fn file(&mut self, number: u32) -> Result<(Arc<dyn DiskFile>, PathBuf), LedgerError> {
+        let path = self.dir.join(segment::segment_name(number));
+        if number == self.head.number {
+            return Ok((Arc::clone(&self.tail), path));
+        }
+        if let Some(file) = self.open.get(&number) {
+            return Ok((Arc::clone(file), path));
+        }
+        let file = self.disk.open(&segment::segment_name(number))?;
+        while (self.open.len() >= LEDGER_OPEN_FILES_MAX || self.opened.is_too_much()) && self.open.pop_first().is_some()
+        {
+            self.opened.sub(1);
+        }
+        self.open.insert(number, Arc::clone(&file));
+        self.opened.add(1);
+        Ok((file, path))
+    }
+
+    /// What has to be synced; `None` if everything is durable.
+    pub fn begin_sync(&self) -> Result<Option<SyncStep>, LedgerError> {
+        self.refuse_after_failure()?;
+        let is_dirty = self.tail_len > self.synced_len;
+        Ok(is_dirty.then(|| SyncStep {
+            file: Arc::clone(&self.tail_for_sync),
+            segment: self.head.number,
+            len: self.tail_len,
+        }))
+    }
+
+    /// Notes how a sync went, and writes the statement that the recovery relies on.
+    pub fn end_sync(&mut self, step: &SyncStep, result: Result<(), DiskError>) -> Result<(), LedgerError> {
+        self.note_failure(result)?;
+        // A segment that was left meanwhile was synced then.
+        if step.segment != self.head.number {
+            return Ok(());
+        }
+        self.synced_len = step.len;
+        // A full segment is synced when it is left, and no tail of it is ever forgiven: it needs no statement.
+        if self.tail_len >= self.segment_bytes {
+            return Ok(());
+        }
+        let had_appends = self.tail_len > step.len;
+        self.append(Kind::Synced, step.len, &self.head.salt.clone())?;
+        if !had_appends {
+            // The statement itself need not be durable: it alone does not make the ledger dirty.
+            self.synced_len = self.tail_len;
+        }
+        Ok(())
+    }
+
+    /// A segment that became full and has no summary yet, with the disk it is on.
+    pub fn take_full(&mut self) -> Option<(Arc<dyn Disk>, u32)> {
+        Some((Arc::clone(&self.disk), self.full.pop()?))
+    }
+
+    /// Has the next start read the segments of these records again.
+    pub fn doubt(&self, places: impl Iterator<Item = Position>) {
+        for place in places {
+            if let Err(error) = summary::forget(&*self.disk, place.segment) {
+                tracing::warn!(%error, "the next start will not notice this damage");
+            }
+        }
+    }
+
+    fn begin_segment(&mut self) -> Result<(), LedgerError> {
+        let synced = self.tail.sync();
+        self.note_failure(synced)?;
+        let number = self.head.number + 1;
+        let path = || self.dir.join(segment::segment_name(number));
+        let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
+        let file = segment::create_segment(&*self.disk, &head)?;
+        self.tail_for_sync = self.disk.open(&segment::segment_name(number))?;
+        self.full.push(self.head.number);
+        self.head = head;
+        self.tail = file;
+        self.tail_len = segment::HEAD_BYTES as u64;
+        self.synced_len = self.tail_len;
+        Ok(())
+    }
+
+    fn refuse_after_failure(&self) -> Result<(), LedgerError> {
+        let dir = || self.dir.clone();
+        match self.failure {
+            None => Ok(()),
+            // Whoever hears of it first has to know that room is what is missing.
+            Some(kind @ io::ErrorKind::StorageFull) => Err(LedgerError::Io { path: dir(), source: kind.into() }),
+            Some(_) => Err(LedgerError::SyncFailed { dir: dir() }),
+        }
+    }
+
+    fn note_failure(&mut self, synced: Result<(), DiskError>) -> Result<(), LedgerError> {
+        Ok(synced.inspect_err(|error| self.failure = self.failure.or(Some(error.source.kind())))?)
+    }
+}
+
+/// Files that ledgers have open besides the ones they write to.
+static OPEN: Budget = Budget::new(LEDGERS_OPEN_FILES_MAX);
+
+/// A sync that can run without the ledger's lock.
+#[derive(Debug)]
+pub(super) struct SyncStep {
+    file: Arc<dyn DiskFile>,
+    segment: u32,
+    len: u64,
+}
+
+impl SyncStep {
+    pub fn run(&self) -> Result<(), DiskError> {
+        self.file.sync()
+    }
+}
+
+/// Reads the record at a place that the index gave.
+pub(super) fn read_at(file: &dyn DiskFile, path: &Path, position: Position) -> Result<Record, LedgerError> {
+    let result = segment::read_record(file, position.offset.into(), position.len as usize);
+    result.map_err(|bad| explain(bad, path, position.offset.into()))
+}
+
+/// Reads the first bytes of a record's payload, unchecked.
+pub(super) fn read_start_at(file: &dyn DiskFile, position: Position, bytes_max: usize) -> Result<Bytes, LedgerError> {
+    let payload_bytes = (position.len as usize).saturating_sub(segment::RECORD_OVERHEAD_BYTES);
+    read_part_at(file, position, 0, payload_bytes.min(bytes_max))
+}
+
+/// Reads some bytes of a record's payload, unchecked.
+pub(super) fn read_part_at(
+    file: &dyn DiskFile,
+    position: Position,
+    start: usize,
+    len: usize,
+) -> Result<Bytes, LedgerError> {
+    let mut part = vec![0; len];
+    file.read_at(u64::from(position.offset) + (segment::RECORD_OVERHEAD_BYTES + start) as u64, &mut part)?;
+    Ok(part.into())
+}
+
+/// Turns a bad record into the error that names its place.
+pub(super) fn explain(bad: BadRecord, path: &Path, offset: u64) -> LedgerError {
+    match bad {
+        BadRecord::Io(source) if source.raw_os_error() == Some(EIO) => {
+            LedgerError::Damaged { file: path.to_owned(), offset, what: "the disk cannot read it" }
+        }
+        BadRecord::Io(source) => LedgerError::Io { path: path.to_owned(), source },
+        BadRecord::Unknown(kind) => unknown_format(path, format!("record of kind {kind} at byte {offset}")).into(),
+        BadRecord::Invalid(what) => LedgerError::Damaged { file: path.to_owned(), offset, what },
+    }
+}

@@ -1,0 +1,221 @@
+//! Opening a ledger: every segment that has no summary yet is read once from front to back, and the index is built from both.
+//!
+//! A torn tail of the last segment is cut off and reported. Anything else that is wrong stops the opening with the name
+//! of the file and the offset: to go on would mean to forget blocks that were durable (contract §8).
+//!
+//! What no sync is known to have covered is written once more before anybody relies on it, see [`write_again`].
+
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
+use tracing::{debug, warn};
+
+use super::block::decode_header;
+use super::files::{Files, Position, Tail, explain};
+use super::index::Index;
+use super::segment::{self, BadRecord, FORMAT_VERSION, HEAD_BYTES, Head, HeadError, Kind, Record, Scanner};
+use super::summary::{self, Summary};
+use super::{LedgerError, Tip, damage};
+
+/// Reads the ledger on this disk, which may be empty; `dir` says in errors where it is.
+pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<(Files, Index), LedgerError> {
+    damage::finish(&*disk)?;
+    let mut index = Index::default();
+    let tail = match last_segment(&*disk, dir)? {
+        None => begin(&*disk, dir, 0)?,
+        Some(last) => {
+            (0..last).try_for_each(|number| recover_full(&*disk, dir, number, &mut index))?;
+            recover_last(&*disk, dir, last, &mut index)?
+        }
+    };
+    Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?, index))
+}
+
+/// Nothing is appended to this segment any more, so it is read once and summed up.
+fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<(), LedgerError> {
+    let file = disk.open(&segment::segment_name(number))?;
+    let (path, len) = (dir.join(segment::segment_name(number)), file.len()?);
+    let head = read_head(&*file, &path, number)?;
+    if Summary::load(disk, &head, len).is_some_and(|summary| summary.enter(index)) {
+        return Ok(());
+    }
+    let mut summary = Summary::default();
+    let Scan { end, bad, .. } = read_records(file, &path, number, len, index, &mut summary)?;
+    if let Some(bad) = bad {
+        return Err(explain(bad, &path, end));
+    }
+    if let Err(error) = summary.store(disk, &head, len) {
+        debug!(%error, "the next start reads this segment again");
+    }
+    Ok(())
+}
+
+fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<Tail, LedgerError> {
+    let path = dir.join(segment::segment_name(number));
+    let file = disk.open(&segment::segment_name(number))?;
+    let len = file.len()?;
+    if is_begun_only(&*file, len)? {
+        return begin(disk, dir, number);
+    }
+    let head = read_head(&*file, &path, number)?;
+    let Scan { end, synced, bad } =
+        read_records(Arc::clone(&file), &path, number, len, index, &mut Summary::default())?;
+    if let Some(bad) = bad {
+        if !matches!(bad, BadRecord::Invalid(_)) {
+            return Err(explain(bad, &path, end));
+        }
+        let mut tail = vec![0; (len - end) as usize];
+        if let Err(error) = file.read_at(end, &mut tail) {
+            return Err(explain(BadRecord::Io(error.source), &path, end));
+        }
+        if segment::synced_up_to(&tail, &head) > end {
+            return Err(explain(bad, &path, end));
+        }
+        warn!(file = %path.display(), offset = end, bytes = len - end, "cut off the torn tail that a crash left in a ledger");
+        file.truncate(end)?;
+    }
+    // It is written to from here on, and was not if it was full once.
+    summary::forget(disk, number)?;
+    write_again(&*file, (synced, end))?;
+    // Its name may be as new as what is in it.
+    disk.sync_names()?;
+    Ok(Tail { head, file, len: end })
+}
+
+/// The crash came while the segment was begun: its head is made durable before anything is written behind it.
+fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
+    let mut head = [0; HEAD_BYTES];
+    if len == HEAD_BYTES as u64 {
+        file.read_at(0, &mut head)?;
+    }
+    Ok(len < HEAD_BYTES as u64 || len == HEAD_BYTES as u64 && head == [0; HEAD_BYTES])
+}
+
+/// How far the records of a segment were read.
+struct Scan {
+    /// Behind the last good one.
+    end: u64,
+    /// A statement says that the file was durable up to here.
+    synced: u64,
+    /// What stands there instead of another one.
+    bad: Option<BadRecord>,
+}
+
+/// Reads records into the index until the end or the first bad one.
+fn read_records(
+    file: Arc<dyn DiskFile>,
+    path: &Path,
+    segment: u32,
+    len: u64,
+    index: &mut Index,
+    summary: &mut Summary,
+) -> Result<Scan, LedgerError> {
+    let (mut scanner, mut synced) = (scanner(file, len), HEAD_BYTES as u64);
+    loop {
+        let offset = scanner.offset();
+        match scanner.next() {
+            Ok(Some((record, len))) => {
+                let position = Position { segment, offset: offset as u32, len: len as u32 };
+                summary.note(&record, position);
+                if record.kind == Kind::Synced {
+                    synced = synced.max(record.number.min(offset));
+                }
+                let taken = take(index, record, position);
+                taken.map_err(|what| LedgerError::Damaged { file: path.to_owned(), offset, what })?;
+            }
+            Ok(None) => return Ok(Scan { end: offset, synced, bad: None }),
+            Err(bad) => return Ok(Scan { end: offset, synced, bad: Some(bad) }),
+        }
+    }
+}
+
+/// Reads the records of a segment file of so many bytes.
+pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
+    let input = Input { file, offset: HEAD_BYTES as u64, end: len };
+    // Most ledgers of a node with many channels are small, and a buffer is cleared before its first use.
+    let buffer = READ_BYTES.min(len as usize);
+    Scanner::new(BufReader::with_capacity(buffer, input), len)
+}
+
+/// A file from some offset on.
+struct Input {
+    file: Arc<dyn DiskFile>,
+    offset: u64,
+    end: u64,
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = buffer.len().min((self.end - self.offset) as usize);
+        self.file.read_at(self.offset, &mut buffer[..len]).map_err(|error| error.source)?;
+        self.offset += len as u64;
+        Ok(len)
+    }
+}
+
+/// Enters a record into the index. Blocks must be in order and chained; a certificate must follow its block.
+fn take(index: &mut Index, record: Record, position: Position) -> Result<(), &'static str> {
+    match record.kind {
+        Kind::Synced => Ok(()),
+        Kind::Certificate if record.number < index.height() => {
+            index.certify(record.number, position);
+            Ok(())
+        }
+        Kind::Certificate => Err("a certificate without its block"),
+        Kind::Block => {
+            let header = decode_header(&record.payload).map_err(|_| "a block that does not parse")?;
+            let previous = index.tip().map(|tip| tip.header_hash);
+            if header.number != index.height() || record.number != index.height() {
+                return Err("a block with the wrong number");
+            }
+            if previous.is_some_and(|previous| previous[..] != header.previous_hash[..]) {
+                return Err("a block that does not follow the one before it");
+            }
+            let tip = Tip { number: header.number, header_hash: header.hash() };
+            index.append(position, tip);
+            Ok(())
+        }
+    }
+}
+
+/// The greatest number of a segment; those below must all be there.
+fn last_segment(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, LedgerError> {
+    let mut numbers: Vec<u32> = disk.list()?.iter().filter_map(|name| segment::segment_number(name)).collect();
+    numbers.sort_unstable();
+    match numbers.iter().zip(0..).find(|(found, wanted)| **found != *wanted) {
+        Some((_, missing)) => {
+            let file = dir.join(segment::segment_name(missing));
+            Err(LedgerError::Damaged { file, offset: 0, what: "it is missing, and a later segment is there" })
+        }
+        None => Ok(numbers.last().copied()),
+    }
+}
+
+fn read_head(file: &dyn DiskFile, path: &Path, number: u32) -> Result<Head, LedgerError> {
+    let damaged = |what| LedgerError::Damaged { file: path.to_owned(), offset: 0, what };
+    let head = match segment::read_head(file).map_err(LedgerError::from) {
+        Err(error) if error.is_damage() => return Err(damaged("its head cannot be read")),
+        read => read?,
+    };
+    match head {
+        Ok(head) if head.number == number => Ok(head),
+        Ok(_) => Err(damaged("the head of another segment")),
+        Err(HeadError::NotASegment) => Err(damaged("not the head of a segment")),
+        Err(HeadError::Checksum) => Err(damaged("a head with a wrong checksum")),
+        Err(HeadError::Version(found)) => {
+            Err(LedgerError::Version { file: path.to_owned(), found, known: FORMAT_VERSION })
+        }
+    }
+}
+
+fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, LedgerError> {
+    let path = || dir.join(segment::segment_name(number));
+    let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
+    let file = segment::create_segment(disk, &head)?;
+    Ok(Tail { head, file, len: HEAD_BYTES as u64 })
+}
+
+/// Size of the reads while a segment is scanned.
+const READ_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,421 @@
+//! The requests that are on their way to the nodes: numbers, seals, answers, and who must be sent what again.
+//!
+//! A request goes to every node at once and is *held* when `f + 1` of them say that it is durable with them: one of
+//! those is correct and will press for it (protocol.md, "Requests, clients, overload"). It leaves this table when every
+//! node has said so, or, once held, after a while. What a node could not take, because it was away, behind or
+//! overloaded, is owed to it and sent later: nothing is dropped silently. One node's word moves nothing but what is sent
+//! to that node; beginning a new session takes `f + 1` of them, and so does the number that it begins with.
+//!
+//! No clock and no task here: the relay tells the time. So does the simulator, whose frontends go by this table, too.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use mod_smart::request::NO_REQUEST;
+use mod_smart::{
+    Answer, Client, Digest, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Signer, View,
+    Voters,
+};
+
+use crate::batching_delay::BundlePace;
+use crate::limits::{
+    REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX, SETTLED_BYTES_MAX,
+    SETTLED_KEPT,
+};
+use crate::link::{Link, Observation};
+use crate::message::RequestAnswer;
+
+/// The table. `W` is whoever waits for a request to be held; it is given back when that is so. `K` is the key that seals.
+#[derive(Debug)]
+pub struct InFlight<W, K, L> {
+    view: View,
+    client: Client,
+    key: Arc<K>,
+    nodes: Vec<L>,
+    states: Vec<NodeState>,
+    session: SessionId,
+    session_window: u64,
+    next: Sequence,
+    requests: BTreeMap<Sequence, Outstanding<W>>,
+    /// Those of them that are not held yet.
+    unheld: BTreeSet<Sequence>,
+    /// Requests that are held, oldest first; some may have left the table since.
+    settled: VecDeque<(Sequence, Instant)>,
+    settled_bytes: usize,
+    /// Who says that the session has ended.
+    stale: Voters,
+    /// The lowest session that each node has last said to be open.
+    lowest_open: Vec<SessionId>,
+    resend_due: Option<Instant>,
+    pace: BundlePace,
+    counters: Arc<RequestCounters>,
+}
+
+/// Everything about a frontend that requests need.
+#[derive(Debug)]
+pub struct Origin<K> {
+    /// The nodes.
+    pub view: View,
+    /// Its name.
+    pub frontend: FrontendId,
+    /// Seals its requests.
+    pub key: Arc<K>,
+    /// The number of its first session.
+    pub session: SessionId,
+    /// How far it numbers beyond the lowest request that is not held.
+    pub session_window: u64,
+}
+
+/// What has become of requests, for the status page.
+#[derive(Debug, Default)]
+pub struct RequestCounters {
+    /// Requests without enough acknowledgements.
+    pub in_flight: AtomicU64,
+    /// Requests sent.
+    pub sent: AtomicU64,
+    /// Requests sent again to one node.
+    pub resent: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Outstanding<W> {
+    digest: Digest,
+    frame: Bytes,
+    /// Where the sealed request begins in the frame.
+    request_at: usize,
+    held: Voters,
+    is_settled: bool,
+    sent_at: Instant,
+    waiters: Vec<W>,
+}
+
+/// Where we stand with one node.
+#[derive(Debug)]
+struct NodeState {
+    is_connected: bool,
+    /// What it has not been sent, or could not take.
+    owed: BTreeSet<Sequence>,
+    retry_at: Option<Instant>,
+    retry_after: Duration,
+}
+
+impl<W, K: Signer, L: Link> InFlight<W, K, L> {
+    /// No request yet to these nodes, which are those of the view in its order.
+    #[must_use]
+    pub fn new(origin: Origin<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
+        let states = nodes.iter().map(|_| NodeState::new()).collect();
+        let lowest_open = vec![SessionId(0); nodes.len()];
+        let Origin { view, frontend, key, session, session_window } = origin;
+        Self {
+            view,
+            client: Client::Frontend(frontend),
+            key,
+            nodes,
+            states,
+            session,
+            session_window,
+            next: Sequence(1),
+            requests: BTreeMap::new(),
+            unheld: BTreeSet::new(),
+            settled: VecDeque::new(),
+            settled_bytes: 0,
+            stale: Voters::NONE,
+            lowest_open,
+            resend_due: None,
+            pace: BundlePace::default(),
+            counters,
+        }
+    }
+
+    /// May another request go out now?
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        let lowest = self.unheld.first().copied().unwrap_or(self.next);
+        self.unheld.len() < REQUESTS_UNHELD_MAX && self.next.0 - lowest.0 < self.session_window
+    }
+
+    /// Until when a bundle that is not full, whose first envelope came at `first`, should wait for more, if it should.
+    pub fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
+        self.pace.waits_until(first, now)
+    }
+
+    /// The requests that are not held yet, in the order of their numbers.
+    pub fn unheld(&self) -> impl DoubleEndedIterator<Item = Sealed<Request>> + ExactSizeIterator {
+        self.unheld.iter().map(|sequence| self.requests[sequence].sealed())
+    }
+
+    /// Numbers a body, seals it and sends it to every node.
+    pub fn submit(&mut self, body: Bytes, waiters: Vec<W>, now: Instant) {
+        let sequence = self.next;
+        self.next = sequence.next();
+        let request = Request { id: RequestId { client: self.client, session: self.session, sequence }, body };
+        let sealed = request.seal(self.view.group(), &*self.key);
+        let frame = L::frame(sealed.bytes());
+        let request_at = frame.len() - sealed.bytes().len();
+        let digest = sealed.digest();
+        let request =
+            Outstanding { digest, frame, request_at, held: Voters::NONE, is_settled: false, sent_at: now, waiters };
+        for (node, state) in self.nodes.iter().zip(&mut self.states) {
+            if state.is_connected && !node.send(request.frame.clone()) {
+                state.owe(sequence, now);
+                node.observe(Observation::Lagging(true));
+            }
+        }
+        self.requests.insert(sequence, request);
+        self.unheld.insert(sequence);
+        self.resend_due.get_or_insert(now + RESEND_AFTER);
+        self.pace.on_sent(now);
+        self.counters.sent.fetch_add(1, Ordering::Relaxed);
+        self.count();
+    }
+
+    /// A session with this node stands: it may lack everything.
+    pub fn on_connected(&mut self, replica: ReplicaId, now: Instant) {
+        self.forget_word_of(replica);
+        let Some(state) = self.states.get_mut(replica.index()) else { return };
+        *state = NodeState { is_connected: true, owed: self.requests.keys().copied().collect(), ..NodeState::new() };
+        self.send_owed(replica, now);
+    }
+
+    /// The session is over.
+    pub fn on_disconnected(&mut self, replica: ReplicaId) {
+        self.forget_word_of(replica);
+        if let Some(state) = self.states.get_mut(replica.index()) {
+            *state = NodeState::new();
+        }
+    }
+
+    /// What it held was durable with it. It may come back without its disk, though, and other replicas can only remind it of what
+    /// they hold themselves by then.
+    fn forget_word_of(&mut self, replica: ReplicaId) {
+        for request in self.requests.values_mut() {
+            request.held = request.held.iter().filter(|holder| *holder != replica).collect();
+        }
+    }
+
+    /// A node has answered. Gives back who waited for what is held by it; says whether a new session must begin.
+    pub fn on_answer(&mut self, replica: ReplicaId, answer: &RequestAnswer, now: Instant) -> Answered<W> {
+        if !self.view.has(replica) {
+            return Answered::Nothing;
+        }
+        if answer.sequence == NO_REQUEST && answer.answer == Answer::Stale {
+            self.lowest_open[replica.index()] = answer.session;
+            return Answered::Nothing;
+        }
+        if answer.session != self.session {
+            return Answered::Nothing;
+        }
+        let Some(request) = self.requests.get(&answer.sequence) else {
+            if answer.sequence >= self.next {
+                self.complain(replica, "an answer to a request that was never made");
+            }
+            return Answered::Nothing;
+        };
+        if request.digest != answer.digest {
+            self.complain(replica, "an answer to another request than the one made");
+            return Answered::Nothing;
+        }
+        match answer.answer {
+            Answer::Held => self.on_held(replica, answer.sequence, now),
+            Answer::Overloaded | Answer::Window => {
+                self.nodes[replica.index()].observe(Observation::Overloaded);
+                if !request.held.contains(replica) {
+                    self.states[replica.index()].owe(answer.sequence, now);
+                }
+                Answered::Nothing
+            }
+            Answer::Stale => {
+                self.stale.insert(replica);
+                if self.view.is_any_correct(self.stale) { Answered::SessionEnded } else { Answered::Nothing }
+            }
+        }
+    }
+
+    /// Begins a new session, with the wanted number or the next above it that is open: everything that is not held is
+    /// numbered and sent anew. The nodes leave out what was ordered under the old number after all.
+    pub fn begin_session(&mut self, wanted: SessionId, now: Instant) {
+        self.session = wanted.max(self.session.next()).max(self.lowest_open());
+        self.next = Sequence(1);
+        self.stale = Voters::NONE;
+        self.settled.clear();
+        self.settled_bytes = 0;
+        self.unheld.clear();
+        for state in &mut self.states {
+            state.owed.clear();
+            state.retry_at = None;
+        }
+        for request in std::mem::take(&mut self.requests).into_values().filter(|request| !request.is_settled) {
+            self.submit(request.sealed().value().body.clone(), request.waiters, now);
+        }
+        self.count();
+    }
+
+    /// Is there no number above that of this session?
+    pub fn is_in_last_session(&self) -> bool {
+        self.session.next() == self.session
+    }
+
+    /// Sends again what is due, forgets what has been kept long enough.
+    pub fn on_wake(&mut self, now: Instant) {
+        if self.resend_due.is_some_and(|due| due <= now) {
+            self.owe_unanswered(now);
+        }
+        let due: Vec<ReplicaId> = (self.view.replicas())
+            .filter(|replica| self.states[replica.index()].retry_at.is_some_and(|at| at <= now))
+            .collect();
+        for replica in due {
+            self.send_owed(replica, now);
+        }
+        self.forget_settled(now);
+    }
+
+    /// When [`InFlight::on_wake`] has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        let settled = self.settled.front().map(|(_, since)| *since + SETTLED_KEPT);
+        let retries = self.states.iter().filter_map(|state| state.retry_at);
+        retries.chain(self.resend_due).chain(settled).min()
+    }
+
+    /// The lowest session that is open: the highest number such that `f + 1` nodes have named it or a higher one. One of them is
+    /// correct, so however many lie, they raise it no further than it truly is.
+    fn lowest_open(&self) -> SessionId {
+        let named = |least: SessionId| {
+            let nodes = self.view.replicas().zip(&self.lowest_open);
+            nodes.filter(|(_, named)| **named >= least).map(|(replica, _)| replica).collect()
+        };
+        let believed = self.lowest_open.iter().filter(|session| self.view.is_any_correct(named(**session)));
+        believed.max().copied().unwrap_or_default()
+    }
+
+    fn on_held(&mut self, replica: ReplicaId, sequence: Sequence, now: Instant) -> Answered<W> {
+        let state = &mut self.states[replica.index()];
+        state.owed.remove(&sequence);
+        state.retry_after = RETRY_AFTER_MIN;
+        let Some(request) = self.requests.get_mut(&sequence) else { return Answered::Nothing };
+        if request.held.contains(replica) {
+            return Answered::Nothing;
+        }
+        self.nodes[replica.index()].observe(Observation::Held);
+        request.held.insert(replica);
+        let mut waiters = Vec::new();
+        if !request.is_settled && self.view.is_any_correct(request.held) {
+            request.is_settled = true;
+            self.pace.on_held(now.saturating_duration_since(request.sent_at), now);
+            waiters = std::mem::take(&mut request.waiters);
+            self.unheld.remove(&sequence);
+            self.settled_bytes += request.frame.len();
+            self.settled.push_back((sequence, now));
+        }
+        if request.is_settled && self.view.replicas().all(|member| request.held.contains(member)) {
+            self.forget(sequence);
+        }
+        self.forget_settled(now);
+        self.count();
+        if waiters.is_empty() { Answered::Nothing } else { Answered::Held(waiters) }
+    }
+
+    /// Correct nodes answer every request, so this is for answers that a node has forgotten.
+    fn owe_unanswered(&mut self, now: Instant) {
+        let mut earliest: Option<Instant> = None;
+        for sequence in &self.unheld {
+            let Some(request) = self.requests.get_mut(sequence) else { continue };
+            if request.sent_at + RESEND_AFTER <= now {
+                request.sent_at = now;
+                for (state, replica) in self.states.iter_mut().zip(self.view.replicas()) {
+                    if state.is_connected && !request.held.contains(replica) {
+                        state.owed.insert(*sequence);
+                        state.retry_at.get_or_insert(now);
+                    }
+                }
+            }
+            let due = request.sent_at + RESEND_AFTER;
+            earliest = Some(earliest.map_or(due, |earliest| earliest.min(due)));
+        }
+        self.resend_due = earliest;
+    }
+
+    fn send_owed(&mut self, replica: ReplicaId, now: Instant) {
+        let (node, state) = (&self.nodes[replica.index()], &mut self.states[replica.index()]);
+        state.retry_at = None;
+        let mut bytes = 0;
+        while let Some(sequence) = state.owed.first().copied() {
+            if let Some(request) = self.requests.get(&sequence) {
+                let is_enough = bytes > 0 && bytes + request.frame.len() > RETRY_BYTES_MAX;
+                if is_enough || !node.send(request.frame.clone()) {
+                    state.retry_at = Some(now + RETRY_AFTER_MIN);
+                    break;
+                }
+                bytes += request.frame.len();
+                self.counters.resent.fetch_add(1, Ordering::Relaxed);
+            }
+            state.owed.remove(&sequence);
+        }
+        node.observe(Observation::Lagging(!state.owed.is_empty()));
+    }
+
+    fn forget_settled(&mut self, now: Instant) {
+        while let Some(&(sequence, since)) = self.settled.front() {
+            if self.settled_bytes <= SETTLED_BYTES_MAX && now < since + SETTLED_KEPT {
+                return;
+            }
+            self.settled.pop_front();
+            self.forget(sequence);
+        }
+    }
+
+    fn forget(&mut self, sequence: Sequence) {
+        let Some(request) = self.requests.remove(&sequence) else { return };
+        self.settled_bytes -= request.frame.len();
+        for state in &mut self.states {
+            state.owed.remove(&sequence);
+        }
+        while self.settled.front().is_some_and(|(oldest, _)| !self.requests.contains_key(oldest)) {
+            self.settled.pop_front();
+        }
+    }
+
+    fn complain(&self, replica: ReplicaId, what: &'static str) {
+        self.nodes[replica.index()].observe(Observation::Garbage(what));
+    }
+
+    fn count(&self) {
+        self.counters.in_flight.store(self.unheld.len() as u64, Ordering::Relaxed);
+    }
+}
+
+/// What an answer leads to.
+#[derive(Debug)]
+pub enum Answered<W> {
+    /// Nothing yet.
+    Nothing,
+    /// A request is held; these waited for it.
+    Held(Vec<W>),
+    /// A correct node says that our session has ended.
+    SessionEnded,
+}
+
+impl<W> Outstanding<W> {
+    fn sealed(&self) -> Sealed<Request> {
+        Sealed::trusted(self.frame.slice(self.request_at..)).expect("a frame of our own holds a request")
+    }
+}
+
+impl NodeState {
+    const fn new() -> Self {
+        Self { is_connected: false, owed: BTreeSet::new(), retry_at: None, retry_after: RETRY_AFTER_MIN }
+    }
+
+    fn owe(&mut self, sequence: Sequence, now: Instant) {
+        self.owed.insert(sequence);
+        if self.retry_at.is_none() {
+            self.retry_at = Some(now + self.retry_after);
+            self.retry_after = (self.retry_after * 2).min(RETRY_AFTER_MAX);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

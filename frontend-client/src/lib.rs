@@ -1,0 +1,17 @@
+//! What a frontend decides as a client of an ordering group. The programs, the simulator and the laboratory share it.
+//!
+//! This crate is pure: it reads no clock and touches no socket. [`in_flight`] follows requests until `f + 1` nodes hold
+//! them. [`pushed_blocks`], [`tally`] and [`body_search`] turn what nodes push into certified blocks.
+#![forbid(unsafe_code)]
+
+mod batching_delay;
+pub mod body_search;
+pub mod finality;
+pub mod in_flight;
+pub mod limits;
+pub mod link;
+pub mod message;
+pub mod misbehaviour;
+pub mod pushed_blocks;
+pub mod session_pace;
+pub mod tally;

@@ -1,0 +1,70 @@
+//! The way to one node, as [`crate::in_flight::InFlight`] needs it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// A queue of requests for one node.
+pub trait Link {
+    /// Encodes a sealed request once for all links. The frame must end with the request's bytes.
+    fn frame(request: &Bytes) -> Bytes;
+
+    /// Queues a frame. Returns `false` if there is no session or the queue is full; the frame is offered again later.
+    fn send(&self, frame: Bytes) -> bool;
+
+    /// Reports what the node did, for counters and the log. No decision depends on it.
+    fn observe(&self, _what: Observation) {}
+}
+
+/// What a node did with requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Observation {
+    /// It acknowledged one.
+    Held,
+    /// It had no room for one.
+    Overloaded,
+    /// Whether requests wait that it has not taken.
+    Lagging(bool),
+    /// It sent an answer that no correct node sends.
+    Garbage(&'static str),
+}
+
+impl<L: Link> Link for Arc<L> {
+    fn frame(request: &Bytes) -> Bytes {
+        L::frame(request)
+    }
+
+    fn send(&self, frame: Bytes) -> bool {
+        L::send(self, frame)
+    }
+
+    fn observe(&self, what: Observation) {
+        L::observe(self, what);
+    }
+}
+
+/// A link without a socket: its owner takes the sealed requests out. It has no bound, so the owner empties it after
+/// every call that may send.
+#[derive(Clone, Debug, Default)]
+pub struct Mailbox(Rc<RefCell<Vec<Bytes>>>);
+
+impl Mailbox {
+    /// The sealed requests that were sent since the last call.
+    #[must_use]
+    pub fn take(&self) -> Vec<Bytes> {
+        self.0.take()
+    }
+}
+
+impl Link for Mailbox {
+    fn frame(request: &Bytes) -> Bytes {
+        request.clone()
+    }
+
+    fn send(&self, frame: Bytes) -> bool {
+        self.0.borrow_mut().push(frame);
+        true
+    }
+}

@@ -1,0 +1,81 @@
+//! What nodes tell a frontend about its requests and its channels' blocks.
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{Answer, Digest, FrontendId, ReplicaId, Sequence, SessionId, View};
+
+use crate::finality::Certainty;
+
+/// How a frontend comes by the bodies of blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bodies {
+    /// One node pushes each, see [`body_source`].
+    Pushed,
+    /// It shares the ledger of a node in its own process and needs none.
+    SharedLedger,
+}
+
+/// What became of a request at the node that says so.
+///
+/// Beside [`Answer::Stale`] goes a second one that names the lowest session which is open, as the answer to
+/// [`mod_smart::request::NO_REQUEST`]. Frontends that do not know of it take it for an answer in a session that is not theirs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestAnswer {
+    /// The frontend's session.
+    pub session: SessionId,
+    /// The request's number in it.
+    pub sequence: Sequence,
+    /// Digest of the request.
+    pub digest: Digest,
+    /// The answer.
+    pub answer: Answer,
+}
+
+/// A block with one node's signature.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Push {
+    /// The channel it belongs to.
+    pub channel: ChannelId,
+    /// Its number; never 0.
+    pub number: u64,
+    /// How sure the node is of it.
+    pub certainty: Certainty,
+    /// Header hash of the block before it.
+    pub previous_hash: [u8; 32],
+    /// Hash of its data.
+    pub data_hash: [u8; 32],
+    /// `Metadata.value` of the signatures slot: what the signature covers besides the header.
+    pub metadata_value: Bytes,
+    /// The node's encoded `common.MetadataSignature`.
+    pub signature: Bytes,
+    /// The encoded `common.BlockData`, from the node whose turn it is and in answer to a fetch.
+    pub body: Option<Bytes>,
+}
+
+/// The node that sends the body of a block to a frontend: they take turns, and start at different ones for different
+/// frontends. Where weights differ those with the greatest take turns among themselves: they are in every fast quorum, so a
+/// frontend seldom waits for a body that comes from farther than the signatures. Both sides compute it.
+#[must_use]
+pub fn body_source(frontend: FrontendId, number: u64, view: &View) -> ReplicaId {
+    let greatest = view.replicas().map(|replica| view.weight(replica)).max();
+    let sources = || view.replicas().filter(|replica| Some(view.weight(*replica)) == greatest);
+    let turn = number.wrapping_add(u64::from(frontend.0[0])) % (sources().count().max(1) as u64);
+    sources().nth(turn as usize).unwrap_or_default()
+}
+
+/// Writes the name of a channel.
+pub fn encode_channel(writer: &mut Writer, channel: &ChannelId) {
+    writer.bytes(channel.as_str().as_bytes());
+}
+
+/// Reads the name of a channel.
+///
+/// # Errors
+/// A name that breaks Fabric's rule is no channel; its length is the only thing worth telling.
+pub fn decode_channel(reader: &mut Reader) -> Result<ChannelId, CodecError> {
+    let name = reader.bytes()?;
+    let refused = || CodecError::Count(name.len() as u64);
+    let text = std::str::from_utf8(&name).map_err(|_| refused())?;
+    ChannelId::new(text).map_err(|_| refused())
+}

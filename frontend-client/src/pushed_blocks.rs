@@ -1,0 +1,253 @@
+//! The blocks of one channel that nodes have pushed and that wait to be certified, in a window that moves with the last that was.
+//!
+//! Each node has two places for each block, one for what it says before the block is decided (its latest regency counts) and one
+//! for what it says then, so what a node sends in excess can only hurt itself. Bodies are taken from the node whose turn it is
+//! and from one that was asked, up to a bound for each node.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use mod_smart::{FrontendId, ReplicaId, View, Voters};
+
+use crate::finality::Certainty;
+use crate::limits::{BODY_BYTES_PER_NODE_MAX, WINDOW_BLOCKS_MAX};
+use crate::message::{Bodies, Push, body_source};
+use crate::misbehaviour::Misbehaviour;
+
+/// The blocks.
+#[derive(Debug)]
+pub struct PushedBlocks {
+    frontend: FrontendId,
+    bodies: Bodies,
+    view: View,
+    /// The lowest that is not certified.
+    next: u64,
+    /// The first block that nobody may push yet.
+    until: u64,
+    pushes: BTreeMap<u64, BTreeMap<Place, Push>>,
+    /// Bytes of bodies held from each node.
+    body_bytes: Vec<usize>,
+    /// Who was asked for the body of the next block.
+    asked: Voters,
+}
+
+/// Whose push it is, and whether of a decided block.
+type Place = (ReplicaId, bool);
+
+/// What goes wrong with a push: something to hold against its sender.
+pub type Complaint = (Misbehaviour, String);
+
+impl PushedBlocks {
+    /// None yet, of a channel whose blocks are certified up to the one before `next`.
+    #[must_use]
+    pub fn new(next: u64, (frontend, bodies): (FrontendId, Bodies), view: View) -> Self {
+        let body_bytes = vec![0; view.n()];
+        let (until, pushes, asked) = (next + WINDOW_BLOCKS_MAX, BTreeMap::new(), Voters::NONE);
+        Self { frontend, bodies, view, next, until, pushes, body_bytes, asked }
+    }
+
+    /// The block to be certified next.
+    #[must_use]
+    pub const fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// The first block that nobody may push yet.
+    #[must_use]
+    pub const fn until(&self) -> u64 {
+        self.until
+    }
+
+    /// Takes a block from a node.
+    ///
+    /// # Errors
+    /// What is to be held against the node.
+    pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), Complaint> {
+        let number = push.number;
+        if number < self.next {
+            // Slower than the quorum, or repeated after a reconnect.
+            return Ok(());
+        }
+        if number >= self.until {
+            return Err((Misbehaviour::BeyondCredit, format!("blocks below {} were asked for", self.until)));
+        }
+        let body = self.wanted_body(replica, &mut push);
+        let place = (replica, push.certainty == Certainty::Decided);
+        let known = self.pushes.get(&number).and_then(|of_number| of_number.get(&place));
+        match known.map(|known| (push.certainty.cmp(&known.certainty), is_same_header(known, &push))) {
+            Some((Ordering::Less, _)) => return Ok(()),
+            Some((Ordering::Equal, false)) => {
+                return Err((Misbehaviour::WrongHeader, "two headers under one number".to_owned()));
+            }
+            Some((Ordering::Equal, true)) => {}
+            None | Some((Ordering::Greater, _)) => {
+                self.take_body(number, place);
+                self.pushes.entry(number).or_default().insert(place, push);
+            }
+        }
+        if let Some(body) = body? {
+            self.keep_body(number, place, body);
+        }
+        Ok(())
+    }
+
+    /// What there is of the next block.
+    pub fn of_next(&self) -> impl Iterator<Item = (ReplicaId, &Push)> {
+        let pushes = self.pushes.get(&self.next).into_iter().flatten();
+        pushes.map(|((replica, _), push)| (*replica, push))
+    }
+
+    /// This node was asked for the body of the next block.
+    pub fn on_asked(&mut self, replica: ReplicaId) {
+        self.asked.insert(replica);
+    }
+
+    /// Forgets what a node has sent as the body of the next block: it has turned out wrong.
+    pub fn drop_body(&mut self, replica: ReplicaId) {
+        [false, true].into_iter().for_each(|is_decided| self.take_body(self.next, (replica, is_decided)));
+    }
+
+    /// Goes on to the block after the next one, with a window of so many blocks.
+    pub fn advance(&mut self, window_blocks: u64) {
+        let done = self.next;
+        let places: Vec<_> = self.pushes.get(&done).into_iter().flat_map(BTreeMap::keys).copied().collect();
+        for place in places {
+            self.take_body(done, place);
+        }
+        self.pushes.remove(&done);
+        self.next += 1;
+        self.asked = Voters::NONE;
+        // Credit that was given is not taken back.
+        self.until = self.until.max(self.next + window_blocks);
+    }
+
+    /// Takes the body out of a push, and says whether it is one that this node may send.
+    fn wanted_body(&self, replica: ReplicaId, push: &mut Push) -> Result<Option<Bytes>, Complaint> {
+        let Some(body) = push.body.take() else { return Ok(None) };
+        let is_its_turn = body_source(self.frontend, push.number, &self.view) == replica;
+        let is_asked = push.number == self.next && self.asked.contains(replica);
+        if self.bodies == Bodies::Pushed && (is_its_turn || is_asked) {
+            return Ok(Some(body));
+        }
+        Err((Misbehaviour::BeyondCredit, "a body that was not asked for".to_owned()))
+    }
+
+    /// A body beyond the bound is forgotten; it is asked for when its turn comes. One body always fits, and so does one
+    /// of the next block.
+    fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
+        let held = &mut self.body_bytes[place.0.index()];
+        let Some(push) = self.pushes.get_mut(&number).and_then(|of_number| of_number.get_mut(&place)) else { return };
+        let has_room = *held == 0 || number == self.next || *held + body.len() <= BODY_BYTES_PER_NODE_MAX;
+        if push.body.is_none() && has_room {
+            *held += body.len();
+            push.body = Some(body);
+        }
+    }
+
+    fn take_body(&mut self, number: u64, place: Place) {
+        let push = self.pushes.get_mut(&number).and_then(|of_number| of_number.get_mut(&place));
+        if let Some(body) = push.and_then(|push| push.body.take()) {
+            self.body_bytes[place.0.index()] -= body.len();
+        }
+    }
+}
+
+fn is_same_header(a: &Push, b: &Push) -> bool {
+    a.previous_hash == b.previous_hash && a.data_hash == b.data_hash && a.metadata_value == b.metadata_value
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::GroupId;
+
+    use super::*;
+
+    fn blocks(bodies: Bodies) -> PushedBlocks {
+        PushedBlocks::new(1, (FrontendId([0; 32]), bodies), View::flat(GroupId([0; 32]), 4).unwrap())
+    }
+
+    fn push(blocks: &mut PushedBlocks, replica: u16, number: u64, body_bytes: Option<usize>) -> Option<Misbehaviour> {
+        let push = Push {
+            channel: "ch1".parse().unwrap(),
+            number,
+            certainty: Certainty::Decided,
+            previous_hash: [1; 32],
+            data_hash: [2; 32],
+            metadata_value: Bytes::new(),
+            signature: Bytes::new(),
+            body: body_bytes.map(|bytes| vec![0; bytes].into()),
+        };
+        blocks.put(ReplicaId(replica), push).err().map(|(misbehaviour, _)| misbehaviour)
+    }
+
+    /// Which of these blocks have bodies from a node.
+    fn held(blocks: &PushedBlocks, replica: u16) -> Vec<u64> {
+        let of_node =
+            blocks.pushes.iter().filter_map(|(number, of)| Some((*number, of.get(&(ReplicaId(replica), true))?)));
+        of_node.filter(|(_, push)| push.body.is_some()).map(|(number, _)| number).collect()
+    }
+
+    #[test]
+    fn the_bodies_of_one_node_are_bounded_except_for_the_next_block() {
+        let mut blocks = blocks(Bodies::Pushed);
+        let half = BODY_BYTES_PER_NODE_MAX / 2;
+        for number in [5, 9, 13] {
+            assert_eq!(push(&mut blocks, 1, number, Some(half + 1)), None, "too much is not wrong");
+        }
+        assert_eq!(held(&blocks, 1), [5], "one always fits");
+        push(&mut blocks, 1, 17, Some(half - 1));
+        assert_eq!(held(&blocks, 1), [5, 17]);
+        push(&mut blocks, 1, 1, Some(half));
+        assert_eq!(held(&blocks, 1), [1, 5, 17]);
+        assert_eq!(blocks.of_next().count(), 1);
+        assert_eq!(blocks.body_bytes[1], half + half + half);
+        for _ in 1..=17 {
+            blocks.advance(WINDOW_BLOCKS_MAX);
+        }
+        assert_eq!(blocks.body_bytes[1], 0);
+        assert!(blocks.pushes.is_empty());
+    }
+
+    #[test]
+    fn only_whose_turn_it_is_and_who_was_asked_may_send_a_body() {
+        let mut pushed = blocks(Bodies::Pushed);
+        push(&mut pushed, 1, 1, None);
+        assert_eq!(push(&mut pushed, 2, 1, Some(10)), Some(Misbehaviour::BeyondCredit));
+        assert!(held(&pushed, 2).is_empty());
+        pushed.on_asked(ReplicaId(2));
+        push(&mut pushed, 2, 1, Some(10));
+        push(&mut pushed, 1, 1, Some(20));
+        assert_eq!((held(&pushed, 2), held(&pushed, 1)), (vec![1], vec![1]));
+        pushed.drop_body(ReplicaId(2));
+        assert_eq!((held(&pushed, 2), &pushed.body_bytes[..]), (vec![], &[0, 20, 0, 0][..]));
+
+        let mut shared = blocks(Bodies::SharedLedger);
+        assert_eq!(push(&mut shared, 1, 1, Some(10)), Some(Misbehaviour::BeyondCredit));
+        assert_eq!((held(&shared, 1), shared.of_next().count()), (vec![], 1), "its header counts all the same");
+    }
+
+    #[test]
+    fn late_blocks_are_nothing_and_blocks_beyond_the_window_are_held_against_their_node() {
+        let mut blocks = blocks(Bodies::Pushed);
+        for number in [0, WINDOW_BLOCKS_MAX] {
+            assert_eq!(push(&mut blocks, 0, number, None), None);
+        }
+        for number in [1 + WINDOW_BLOCKS_MAX, u64::MAX] {
+            assert_eq!(push(&mut blocks, 0, number, None), Some(Misbehaviour::BeyondCredit));
+        }
+        assert_eq!(blocks.pushes.len(), 1);
+    }
+
+    #[test]
+    fn a_smaller_window_takes_no_credit_back() {
+        let mut blocks = blocks(Bodies::Pushed);
+        blocks.advance(4);
+        assert_eq!(blocks.until(), 1 + WINDOW_BLOCKS_MAX);
+        for _ in 0..WINDOW_BLOCKS_MAX {
+            blocks.advance(4);
+        }
+        assert_eq!(blocks.until(), blocks.next() + 4);
+    }
+}

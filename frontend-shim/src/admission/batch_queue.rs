@@ -1,0 +1,167 @@
+//! Work of one kind that costs less when several pieces of it are done at once.
+//!
+//! Nobody waits for company. What comes while the threads are busy gathers, and whoever is free next takes its share of it together.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::BoxFuture;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use crate::admission::pool::JudgePool;
+
+/// What waits for the threads of a pool. Clones share it. It is as long as the room in the pool lets it become.
+pub(crate) struct GatheredWork<I, O> {
+    pool: JudgePool,
+    waiting: Arc<Mutex<Waiting<I, O>>>,
+}
+
+struct Waiting<I, O> {
+    pieces: VecDeque<Piece<I, O>>,
+    /// Jobs in the pool that will come for them, at most one for each thread.
+    jobs: usize,
+}
+
+struct Piece<I, O> {
+    input: I,
+    /// Given back when the piece is done.
+    _room: OwnedSemaphorePermit,
+    done: oneshot::Sender<O>,
+}
+
+impl<I: Clone + Send + 'static, O: Send + 'static> GatheredWork<I, O> {
+    /// Nothing waits yet.
+    pub(crate) fn new(pool: JudgePool) -> Self {
+        Self { pool, waiting: Arc::new(Mutex::new(Waiting { pieces: VecDeque::new(), jobs: 0 })) }
+    }
+
+    /// Has this done by `work`, which is to do the same for each piece, whoever brings it, and to keep their order. `None` if it panicked over
+    /// this piece. It is done whether or not anybody waits for it.
+    pub(crate) fn run(
+        &self,
+        room: OwnedSemaphorePermit,
+        input: I,
+        work: impl Fn(Vec<I>) -> Vec<O> + Send + 'static,
+    ) -> BoxFuture<'static, Option<O>> {
+        let (done, result) = oneshot::channel();
+        let piece = Piece { input, _room: room, done };
+        if self.pool.threads() == 0 {
+            do_together(vec![piece], work);
+        } else if self.wait(piece) {
+            self.clone().start_job(work);
+        }
+        Box::pin(async move { result.await.ok() })
+    }
+
+    /// Puts a piece behind the others. Says if there is a thread that no job has been started for.
+    fn wait(&self, piece: Piece<I, O>) -> bool {
+        let mut waiting = self.lock();
+        waiting.pieces.push_back(piece);
+        let needs_job = waiting.jobs < self.pool.threads();
+        waiting.jobs += usize::from(needs_job);
+        needs_job
+    }
+
+    fn start_job(self, work: impl Fn(Vec<I>) -> Vec<O> + Send + 'static) {
+        let pool = self.pool.clone();
+        pool.spawn(move || {
+            do_together(self.take_share(), &work);
+            if self.goes_on() {
+                // Behind what else the threads have to do.
+                self.start_job(work);
+            }
+        });
+    }
+
+    /// Nothing, if another job has taken the last.
+    fn take_share(&self) -> Vec<Piece<I, O>> {
+        let mut waiting = self.lock();
+        // The job that asks is one of them.
+        let share = waiting.pieces.len().div_ceil(waiting.jobs).min(TOGETHER_MAX);
+        waiting.pieces.drain(..share).collect()
+    }
+
+    /// Ends a job if nothing waits.
+    fn goes_on(&self) -> bool {
+        let mut waiting = self.lock();
+        let goes_on = !waiting.pieces.is_empty();
+        waiting.jobs -= usize::from(!goes_on);
+        goes_on
+    }
+
+    /// No code panics while it holds the lock, so the queue is whole.
+    fn lock(&self) -> MutexGuard<'_, Waiting<I, O>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn do_together<I: Clone, O>(pieces: Vec<Piece<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
+    if pieces.is_empty() {
+        return;
+    }
+    let inputs = pieces.iter().map(|piece| piece.input.clone()).collect();
+    if let Some(results) = unless_it_panics(|| work(inputs)) {
+        for (piece, result) in pieces.into_iter().zip(results) {
+            piece.finish(result);
+        }
+        return;
+    }
+    // One of them must not cost the others their results: each on its own.
+    for piece in pieces {
+        if let Some(result) = unless_it_panics(|| work(vec![piece.input.clone()]).pop()).flatten() {
+            piece.finish(result);
+        }
+    }
+}
+
+impl<I, O> Piece<I, O> {
+    fn finish(self, result: O) {
+        // Who has gone does not want to know.
+        let _ = self.done.send(result);
+    }
+}
+
+fn unless_it_panics<T>(work: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(work)).inspect_err(|_| tracing::error!("a job panicked")).ok()
+}
+
+impl<I, O> Clone for GatheredWork<I, O> {
+    fn clone(&self) -> Self {
+        Self { pool: self.pool.clone(), waiting: self.waiting.clone() }
+    }
+}
+
+/// More at once save little, and the first of them would wait longer for its answer.
+const TOGETHER_MAX: usize = 16;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_piece_is_done_and_a_panic_costs_only_the_piece_that_it_is_over() {
+        let pool = JudgePool::start();
+        let gathered = GatheredWork::new(pool.clone());
+        let most = Arc::new(AtomicUsize::new(0));
+        let mut results = Vec::new();
+        for number in 0..1000 {
+            let most = most.clone();
+            let work = move |numbers: Vec<u32>| {
+                most.fetch_max(numbers.len(), Ordering::Relaxed);
+                numbers.into_iter().map(|number| if number == 500 { panic!("a bug") } else { number * 2 }).collect()
+            };
+            results.push(gathered.run(pool.acquire(1).await.unwrap(), number, work));
+        }
+        let expected = (0..1000).map(|number| (number != 500).then_some(number * 2));
+        assert_eq!(join_all(results).await, Vec::from_iter(expected));
+        assert!(most.load(Ordering::Relaxed) <= TOGETHER_MAX);
+        assert!(gathered.lock().pieces.is_empty());
+        drop(pool.acquire(usize::MAX).await.unwrap());
+    }
+}

@@ -1,0 +1,369 @@
+//! One Broadcast stream: envelopes in, one answer for each, in order (contract §1.3).
+//!
+//! ```text
+//! read -> wait for room -> judged by a pool, many at a time -> submitted in their order -> answered in their order
+//! ```
+//!
+//! When the bound on envelopes without an answer is reached, when the pool has no room, or when the client does not read
+//! its answers, the stream is not read any more. Who waits for room is judged as soon as it is granted, whether or not the client
+//! takes answers meanwhile, so no client keeps what others need. The first answer other than SUCCESS ends the stream: nothing behind a
+//! refused envelope is submitted, but envelopes that were submitted before the failure of an earlier one became known may
+//! still be ordered. So an envelope without an answer is in an unknown state, as it is whenever a connection breaks.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use bytes::Bytes;
+use fabric_channel::config_transaction::EnvelopeSigner;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Status;
+use fabric_proto::orderer::BroadcastResponse;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesOrdered, Stream, StreamExt};
+use prost::Message;
+use replica_host::log::printable::bounded;
+use replica_host::stages::Stage;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::admission::authentication::{Authentication, Clock, Timing};
+use crate::admission::batch_queue::GatheredWork;
+pub use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::pool::JudgePool;
+use crate::admission::update_tracker::UpdateTracker;
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
+use crate::api::received::{Received, Repute, UnderWay};
+use crate::channels::Channels;
+use crate::channels::traffic::{BroadcastTimes, CountedWith};
+use crate::limits::{BROADCAST_OUTSTANDING_MAX, JUDGED_LONG_BYTES_MIN};
+use crate::process::status::Counters;
+
+/// The parts of the process that a Broadcast stream works with. Clones share them.
+#[derive(Clone)]
+pub struct BroadcastDesk {
+    channels: Channels,
+    submit: Arc<dyn Submit>,
+    counters: Arc<Counters>,
+    signer: Option<Signer>,
+    ordinary: Lane,
+    long: Lane,
+    updates: UpdateTracker,
+    timing: Timing,
+}
+
+/// Who judges the envelopes of one kind, and those that wait to be judged by the rules of one desk.
+#[derive(Clone)]
+struct Lane {
+    pool: JudgePool,
+    judging: GatheredWork<Bytes, Judged>,
+}
+
+impl From<JudgePool> for Lane {
+    fn from(pool: JudgePool) -> Self {
+        Self { judging: GatheredWork::new(pool.clone()), pool }
+    }
+}
+
+impl BroadcastDesk {
+    /// A desk for envelopes of these channels, which go out by `submit`. Starts the threads that judge them.
+    #[must_use]
+    pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
+        let updates = UpdateTracker::new(submit.clone());
+        let (ordinary, long) = (JudgePool::start().into(), JudgePool::start_for_long().into());
+        Self { channels, submit, counters, signer: None, ordinary, long, updates, timing: Timing::default() }
+    }
+
+    /// Takes configuration updates too, whose results this identity signs.
+    #[must_use]
+    pub fn signing_with(mut self, signer: Signer) -> Self {
+        self.signer = Some(signer);
+        self.with_own_queue()
+    }
+
+    /// Judges creators by these rules.
+    #[must_use]
+    pub fn authenticating(mut self, authentication: Authentication) -> Self {
+        self.timing.authentication = authentication;
+        self.with_own_queue()
+    }
+
+    /// Goes by this clock.
+    #[must_use]
+    pub fn with_clock(mut self, clock: Clock) -> Self {
+        self.timing.clock = clock;
+        self.with_own_queue()
+    }
+
+    /// What waits in one queue is judged by one set of rules.
+    fn with_own_queue(mut self) -> Self {
+        (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
+        self
+    }
+
+    /// The threads that judge for all streams.
+    pub(crate) const fn pool(&self) -> &JudgePool {
+        &self.ordinary.pool
+    }
+
+    /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s; an error is passed on from the
+    /// client's side.
+    pub fn answer<R, E>(&self, envelopes: R) -> Answers<R, E>
+    where
+        R: Stream<Item = Result<Bytes, E>> + Unpin,
+    {
+        self.answer_received(envelopes, Repute::default())
+    }
+
+    /// The same for what came over a connection.
+    pub(crate) fn answer_received<R, E>(&self, envelopes: R, repute: Repute) -> Answers<R, E> {
+        Answers {
+            desk: self.clone(),
+            repute,
+            envelopes: Some(envelopes),
+            entering: None,
+            judged: FuturesOrdered::new(),
+            waiting: FuturesOrdered::new(),
+            broken: VecDeque::new(),
+        }
+    }
+
+    fn lane(&self, bytes: usize) -> &Lane {
+        if bytes < JUDGED_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
+    }
+
+    /// What the filter for the size would say.
+    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Examined> {
+        let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
+        let with = CountedWith::Unknown(self.counters.clone());
+        let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
+        Box::pin(std::future::ready(Examined { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
+    }
+
+    /// Has an envelope judged as soon as there is room. Until then it is still under way.
+    fn judge_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
+        let desk = self.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            let room = desk.lane(bytes.len()).pool.acquire(bytes.len()).await?;
+            drop(under_way);
+            Some(desk.judge(room, bytes))
+        }))
+    }
+
+    /// Has an envelope judged, whether or not anybody waits for the result.
+    fn judge(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Examined> {
+        let (channels, signer, timing) = (self.channels.clone(), self.signer.clone(), self.timing.clone());
+        let began = Instant::now();
+        let judging = self.lane(bytes.len()).judging.run(room, bytes, move |envelopes| {
+            let signer = signer.as_deref().map(|signer| signer as &dyn EnvelopeSigner);
+            Stage::Admission.within(|| judge_all(&channels, envelopes, Rules { signer, moment: timing.moment() }))
+        });
+        let counters = self.counters.clone();
+        Box::pin(async move {
+            let panicked = || Refusal::new(Status::InternalServerError, "the message could not be judged");
+            let judged = judging.await;
+            let Judged { channel, header_type, verdict } =
+                judged.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
+            let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
+            let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
+            Examined { verdict, handling: Handling { with, header_type, times } }
+        })
+    }
+
+    fn submit(&self, admitted: Admitted) -> BoxFuture<'static, Result<(), Refusal>> {
+        match (admitted.what, &self.signer) {
+            (Admissible::Update(update), Some(signer)) => {
+                self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone())
+            }
+            (Admissible::Update(update), None) => self.submit_order(admitted.channel.id(), update.order()),
+            (Admissible::Ordinary(order), _) => self.submit_order(admitted.channel.id(), order),
+        }
+    }
+
+    fn submit_order(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), Refusal>> {
+        let submitted = self.submit.submit(channel, order);
+        Box::pin(async move { submitted.await.map_err(|error| Refusal::new(error.status(), error.to_string())) })
+    }
+}
+
+/// What is counted of an envelope once it is answered.
+struct Handling {
+    with: CountedWith,
+    header_type: Option<i32>,
+    times: BroadcastTimes,
+}
+
+/// An envelope that was judged.
+struct Examined {
+    verdict: Result<Admitted, Refusal>,
+    handling: Handling,
+}
+
+/// What an envelope has come to.
+struct Outcome {
+    result: Result<(), Refusal>,
+    handling: Handling,
+}
+
+/// An envelope that waits for room; then it is being judged.
+type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Examined>>>;
+
+/// The answers of one Broadcast stream.
+pub struct Answers<R, E> {
+    desk: BroadcastDesk,
+    repute: Repute,
+    /// `None` once nothing more is read.
+    envelopes: Option<R>,
+    /// The last envelope that was read, if there was no room for it.
+    entering: Option<Entering>,
+    /// What is being judged, in the order it came.
+    judged: FuturesOrdered<BoxFuture<'static, Examined>>,
+    /// What is submitted, and the refusal that ends the stream behind it.
+    waiting: FuturesOrdered<BoxFuture<'static, Outcome>>,
+    /// How the client's side broke; said after the last answer.
+    broken: VecDeque<E>,
+}
+
+impl<R, M, E> Answers<R, E>
+where
+    R: Stream<Item = Result<M, E>> + Unpin,
+    M: Into<Received>,
+{
+    /// Reads as many envelopes as are there and as the bounds allow.
+    fn read(&mut self, cx: &mut Context<'_>) {
+        while self.poll_entering(cx).is_ready() && self.judged.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX {
+            let (bytes, under_way) = match self.poll_envelope(cx) {
+                Some(Received::Whole(bytes, under_way)) => (bytes, under_way),
+                Some(Received::TooLong { bytes, bytes_max }) => {
+                    self.judged.push_back(self.desk.refuse_length(bytes, bytes_max));
+                    continue;
+                }
+                None => return,
+            };
+            match self.desk.lane(bytes.len()).pool.try_acquire(bytes.len()) {
+                Some(room) => self.judged.push_back(self.desk.judge(room, bytes)),
+                None => self.entering = Some(self.desk.judge_in_turn(bytes, under_way)),
+            }
+        }
+    }
+
+    /// Ready when no envelope waits for room any more.
+    fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(entering) = &mut self.entering {
+            match std::task::ready!(entering.poll_unpin(cx)) {
+                Ok(Some(judging)) => self.judged.push_back(judging),
+                // The runtime is going down.
+                _ => self.stop_reading(),
+            }
+            self.entering = None;
+        }
+        Poll::Ready(())
+    }
+
+    fn poll_envelope(&mut self, cx: &mut Context<'_>) -> Option<Received> {
+        match self.envelopes.as_mut()?.poll_next_unpin(cx) {
+            Poll::Pending => None,
+            Poll::Ready(Some(Ok(envelope))) => Some(envelope.into()),
+            Poll::Ready(Some(Err(error))) => {
+                self.broken.push_back(error);
+                self.envelopes = None;
+                None
+            }
+            Poll::Ready(None) => {
+                self.envelopes = None;
+                None
+            }
+        }
+    }
+
+    /// Submits what has been judged, in the order it came, up to the first refusal.
+    fn submit_judged(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(Examined { verdict, mut handling })) = self.judged.poll_next_unpin(cx) {
+            match verdict {
+                Ok(admitted) => {
+                    self.repute.on_accepted();
+                    let (began, submitted) = (Instant::now(), self.desk.submit(admitted));
+                    self.waiting.push_back(Box::pin(async move {
+                        let result = submitted.await;
+                        handling.times.enqueue = Some(began.elapsed());
+                        Outcome { result, handling }
+                    }));
+                }
+                Err(refusal) => {
+                    // Its answer will end the stream, so nothing behind it may be ordered.
+                    self.stop_reading();
+                    let outcome = Outcome { result: Err(refusal), handling };
+                    self.waiting.push_back(Box::pin(std::future::ready(outcome)));
+                }
+            }
+        }
+    }
+
+    fn stop_reading(&mut self) {
+        self.envelopes = None;
+        self.entering = None;
+        self.judged = FuturesOrdered::new();
+    }
+
+    fn is_over(&self) -> bool {
+        self.envelopes.is_none() && self.entering.is_none() && self.judged.is_empty()
+    }
+
+    fn on_answer(&mut self, Outcome { result, handling }: Outcome) -> Bytes {
+        let (status, info) = match result {
+            Ok(()) => (Status::Success, String::new()),
+            Err(refusal) => {
+                self.stop_reading();
+                self.waiting = FuturesOrdered::new();
+                self.broken.clear();
+                // It may quote the envelope, and stays in memory for as long as the client does not take it.
+                (refusal.status, bounded(&refusal.info).into_owned())
+            }
+        };
+        self.desk.counters.on_broadcast_answered(status);
+        handling.with.on_broadcast_answered(handling.header_type, status, handling.times);
+        if status == Status::Success {
+            return Bytes::from_static(SUCCESS);
+        }
+        BroadcastResponse { status: status.into(), info }.encode_to_vec().into()
+    }
+}
+
+impl<R, M, E> Stream for Answers<R, E>
+where
+    R: Stream<Item = Result<M, E>> + Unpin,
+    M: Into<Received>,
+    E: Unpin,
+{
+    type Item = Result<Bytes, E>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = &mut *self;
+        this.read(cx);
+        this.submit_judged(cx);
+        match this.waiting.poll_next_unpin(cx) {
+            Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
+            // Nothing waits: either there may be more, or the client is done.
+            Poll::Ready(None) if !this.is_over() => Poll::Pending,
+            Poll::Ready(None) => Poll::Ready(this.broken.pop_front().map(Err)),
+            Poll::Pending => Poll::Pending,
+        }
+    }
+}
+
+/// `BroadcastResponse{status: SUCCESS}`.
+const SUCCESS: &[u8] = &[0x08, 0xc8, 0x01];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_answer_is_what_the_generated_code_writes() {
+        let usual = BroadcastResponse { status: Status::Success.into(), info: String::new() };
+        assert_eq!(SUCCESS, usual.encode_to_vec());
+    }
+}

@@ -1,0 +1,185 @@
+//! The connections that are served, and their streams: so many at a time, and half of them for one host.
+//!
+//! A connection without a stream gives way when there is no place for a new one. Clients of gRPC are told so and connect again when they have something
+//! to say, so idle connections harm nobody, whoever holds them. Streams cost a stranger nothing, so they do not keep his place: until a policy has accepted
+//! one of its messages, a connection gives way to new connections and to the streams of others.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::ServiceLimits;
+use super::message_room::Sender;
+use crate::api::allowance::{Allowance, Host, Lack, Share};
+
+/// All connections of a process.
+#[derive(Debug)]
+pub(super) struct Connections {
+    places: Arc<Allowance>,
+    streams: Arc<Allowance>,
+    served: Mutex<Served>,
+    refused: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Served {
+    by_number: BTreeMap<u64, Arc<Connection>>,
+    last: u64,
+}
+
+/// A connection that has a place.
+#[derive(Debug)]
+pub(super) struct Connection {
+    streams: Mutex<Streams>,
+    since: Instant,
+    pub sender: Sender,
+    /// Cancelled when the connection is to end.
+    pub ending: CancellationToken,
+}
+
+#[derive(Debug)]
+struct Streams {
+    open: usize,
+    /// When the last one ended.
+    idle_since: Instant,
+}
+
+/// The place of a connection; dropping gives it back.
+#[derive(Debug)]
+pub(super) struct Place {
+    connections: Arc<Connections>,
+    number: u64,
+    pub connection: Arc<Connection>,
+    _place: Share,
+}
+
+/// An open stream of a connection.
+#[derive(Debug)]
+pub(super) struct OpenStream {
+    connection: Arc<Connection>,
+    _place: Share,
+}
+
+impl Connections {
+    pub fn new(limits: ServiceLimits) -> Arc<Self> {
+        Arc::new(Self {
+            places: Allowance::new(limits.connections_max),
+            streams: Allowance::new(limits.streams_max),
+            served: Mutex::default(),
+            refused: AtomicU64::new(0),
+        })
+    }
+
+    /// Gives a place to a connection, if need be that of the one that has been idle for longest. `None` if all are in use.
+    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Option<Place> {
+        let place = take_place(&self.places, host, |lack| self.end_an_idle_one(lack)).await?;
+        let (since, sender) = (Instant::now(), Sender::at(host));
+        let streams = Mutex::new(Streams { open: 0, idle_since: since });
+        let connection = Arc::new(Connection { streams, since, sender, ending: shutdown.child_token() });
+        let mut served = self.served();
+        served.last += 1;
+        let number = served.last;
+        served.by_number.insert(number, Arc::clone(&connection));
+        Some(Place { connections: Arc::clone(self), number, connection, _place: place })
+    }
+
+    /// Gives a place to a stream, if need be one of the stranger who has most. `None` if all are in use.
+    pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
+        let make_room = |lack| self.end_a_stranger_for(&connection, lack);
+        let place = take_place(&self.streams, connection.sender.host, make_room).await?;
+        connection.streams().open += 1;
+        Some(OpenStream { connection, _place: place })
+    }
+
+    /// Counts a connection that had no place, and says how many there were.
+    pub fn count_refused(&self) -> u64 {
+        self.refused.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Ends the connection that has been idle for longest, of those whose end would help.
+    fn end_an_idle_one(&self, lack: Lack) -> bool {
+        let served = self.served();
+        let idle = served.in_the_way(lack).filter_map(|it| Some((it.idle_since()?, it)));
+        let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= IDLE_TIME_FAIR);
+        idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
+    }
+
+    /// Ends the connection of the stranger who has most streams. For another stranger only if that is its first stream, or they would end each other for ever.
+    fn end_a_stranger_for(&self, asking: &Connection, lack: Lack) -> bool {
+        if asking.sender.repute.is_stranger() && asking.streams().open > 0 {
+            return false;
+        }
+        let (served, now) = (self.served(), Instant::now());
+        let strangers =
+            served.in_the_way(lack).filter(|it| it.sender.repute.is_stranger() && now >= it.since + IDLE_TIME_FAIR);
+        let busiest = strangers.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
+        busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
+    }
+
+    // No code panics while it holds the lock.
+    fn served(&self) -> MutexGuard<'_, Served> {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A free place, or one that comes free soon because `make_room` has ended somebody.
+async fn take_place(places: &Arc<Allowance>, host: Host, make_room: impl FnOnce(Lack) -> bool) -> Option<Share> {
+    match places.take(host, 1) {
+        Ok(place) => return Some(place),
+        Err(lack) => make_room(lack).then_some(())?,
+    }
+    let begun = Instant::now();
+    loop {
+        sleep(PLACE_SOUGHT_EVERY).await;
+        let place = places.take(host, 1).ok();
+        if place.is_some() || begun.elapsed() > PLACE_TIMEOUT {
+            return place;
+        }
+    }
+}
+
+impl Served {
+    /// Those whose end would help, and who are not to end anyway.
+    fn in_the_way(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
+        self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
+    }
+}
+
+impl Connection {
+    /// `None` if it is in use. A stranger's never was, whatever streams it has.
+    fn idle_since(&self) -> Option<Instant> {
+        if self.sender.repute.is_stranger() {
+            return Some(self.since);
+        }
+        let streams = self.streams();
+        (streams.open == 0).then_some(streams.idle_since)
+    }
+
+    fn streams(&self) -> MutexGuard<'_, Streams> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        let mut streams = self.connection.streams();
+        streams.open -= 1;
+        streams.idle_since = Instant::now();
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.connections.served().by_number.remove(&self.number);
+    }
+}
+
+/// A connection is not idle as soon as it has no stream: the first or the next may be on its way.
+const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
+/// How long a new connection or stream waits for the place of another: longer than that one may take to end.
+const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
+const PLACE_SOUGHT_EVERY: Duration = Duration::from_millis(10);

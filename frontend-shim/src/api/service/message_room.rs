@@ -1,0 +1,274 @@
+//! The memory for messages of clients that are under way: announced but not whole, or whole and waiting to be judged.
+//!
+//! Bounded in bytes for the process and for each host. A message has room for all of its bytes before any of them is kept, so those that have begun can
+//! end. Short messages have room of their own, which long ones cannot take. A message that does not go on is given up after a while, and sooner when
+//! others need its room.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::api::allowance::{Allowance, Host, Lack, Share};
+use crate::api::received::Repute;
+use crate::limits::{
+    CONNECTION_WAITING_BYTES_MAX, MESSAGE_PATIENCE, MESSAGE_PATIENCE_IN_NEED, MESSAGE_STEP_BYTES, MESSAGES_BYTES_MAX,
+    MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX, STREAM_WINDOW_BYTES,
+};
+
+/// The room of one process.
+#[derive(Debug)]
+pub(super) struct MessageRoom {
+    short: Arc<Allowance>,
+    long: Arc<Allowance>,
+    /// For messages that have arrived in one piece.
+    whole: Arc<Allowance>,
+    /// For streams with a message that waits for room.
+    waiting: Arc<Allowance>,
+    patience: Patience,
+    unfinished: Mutex<UnfinishedMessages>,
+}
+
+/// The connection that messages come over. Clones are the same.
+#[derive(Clone, Debug)]
+pub(super) struct Sender {
+    pub host: Host,
+    pub repute: Repute,
+    /// For its messages that wait for room.
+    waiting: Arc<Allowance>,
+}
+
+impl Sender {
+    pub fn at(host: Host) -> Self {
+        Self { host, repute: Repute::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
+    }
+}
+
+/// For how long a message may stand still.
+#[derive(Clone, Copy, Debug)]
+struct Patience {
+    usual: Duration,
+    in_need: Duration,
+}
+
+#[derive(Debug)]
+struct UnfinishedMessages {
+    all: Vec<Weak<Unfinished>>,
+    /// Those that have ended are swept when there are so many.
+    swept_at: usize,
+    /// When somebody last looked for one that stands still.
+    searched: Instant,
+}
+
+/// A message of which a part has arrived.
+#[derive(Debug)]
+pub(super) struct Unfinished {
+    length: usize,
+    /// `None` once it was given up.
+    part: Mutex<Option<Part>>,
+}
+
+#[derive(Debug)]
+struct Part {
+    bytes: BytesMut,
+    share: Share,
+    /// When it last went on, and how far it had come.
+    step: (Instant, usize),
+}
+
+/// The message was given up.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct GivenUp;
+
+impl Default for MessageRoom {
+    fn default() -> Self {
+        let patience = Patience { usual: MESSAGE_PATIENCE, in_need: MESSAGE_PATIENCE_IN_NEED };
+        Self::new(MESSAGES_SHORT_BYTES_MAX, MESSAGES_BYTES_MAX, patience)
+    }
+}
+
+impl MessageRoom {
+    fn new(short_bytes_max: usize, long_bytes_max: usize, patience: Patience) -> Self {
+        Self {
+            short: Allowance::new(short_bytes_max),
+            long: Allowance::new(long_bytes_max),
+            whole: Allowance::new(MESSAGES_WHOLE_BYTES_MAX),
+            waiting: Allowance::new(MESSAGES_WAITING_BYTES_MAX),
+            patience,
+            unfinished: Mutex::new(UnfinishedMessages {
+                all: Vec::new(),
+                swept_at: SWEPT_MIN,
+                searched: Instant::now(),
+            }),
+        }
+    }
+
+    /// Room for a message of so many bytes. `None` if there is none now.
+    pub fn take(&self, host: Host, length: usize) -> Option<Share> {
+        let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
+        let amount = length + OVERHEAD_BYTES;
+        let taken = allowance.take(host, amount).or_else(|lack| {
+            self.make_room(allowance, lack);
+            allowance.take(host, amount)
+        });
+        taken.ok()
+    }
+
+    /// The same for one that has arrived in one piece.
+    pub fn take_for_whole(&self, host: Host, length: usize) -> Option<Share> {
+        self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
+    }
+
+    /// Room to wait for room, unread. There is none for a stranger: what is not read stays in buffers of the connection, which nobody counts.
+    pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
+        if sender.repute.is_stranger() {
+            return None;
+        }
+        let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
+        Some([sender.waiting.take(Host::Here, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
+    }
+
+    /// Begins to keep the bytes of a message.
+    pub fn begin(&self, length: usize, share: Share) -> Arc<Unfinished> {
+        let part = Part { bytes: BytesMut::with_capacity(length), share, step: (Instant::now(), 0) };
+        let message = Arc::new(Unfinished { length, part: Mutex::new(Some(part)) });
+        let mut unfinished = self.unfinished();
+        if unfinished.all.len() >= unfinished.swept_at {
+            unfinished.all.retain(|message| message.strong_count() > 0);
+            unfinished.swept_at = (unfinished.all.len() * 2).max(SWEPT_MIN);
+        }
+        unfinished.all.push(Arc::downgrade(&message));
+        message
+    }
+
+    /// How long until a message is given up that does not go on. Nothing if that is now.
+    pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
+        let still = message.stands_still_for()?;
+        self.patience.usual.checked_sub(still).filter(|left| !left.is_zero())
+    }
+
+    /// Gives up messages that stand still, of those whose room is needed.
+    fn make_room(&self, allowance: &Arc<Allowance>, lack: Lack) {
+        let mut unfinished = self.unfinished();
+        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.patience.in_need) {
+            return;
+        }
+        unfinished.searched = Instant::now();
+        for message in unfinished.all.iter().filter_map(Weak::upgrade) {
+            message.part().take_if(|part| {
+                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.patience.in_need
+            });
+        }
+    }
+
+    // No code panics while it holds the lock.
+    fn unfinished(&self) -> MutexGuard<'_, UnfinishedMessages> {
+        self.unfinished.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Unfinished {
+    /// Takes the next bytes of the message out of `arrived`. Gives it, with its room, once it is whole.
+    pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
+        let mut guard = self.part();
+        let part = guard.as_mut().ok_or(GivenUp)?;
+        let missing = self.length - part.bytes.len();
+        part.bytes.put(arrived.split_to(missing.min(arrived.len())));
+        let len = part.bytes.len();
+        if len >= part.step.1 + MESSAGE_STEP_BYTES.max(self.length / STEPS_MAX) {
+            part.step = (Instant::now(), len);
+        }
+        let whole = if len == self.length { guard.take() } else { None };
+        Ok(whole.map(|part| (part.bytes.freeze(), part.share)))
+    }
+
+    /// `None` if it was given up.
+    fn stands_still_for(&self) -> Option<Duration> {
+        self.part().as_ref().map(|part| part.step.0.elapsed())
+    }
+
+    fn part(&self) -> MutexGuard<'_, Option<Part>> {
+        self.part.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What a message takes besides its bytes.
+const OVERHEAD_BYTES: usize = 512;
+/// A message that comes in so many steps, each just in time, is the slowest there is.
+const STEPS_MAX: usize = 16;
+/// From one search for messages that stand still to the next.
+const SEARCHES_APART: Duration = Duration::from_millis(100);
+/// So few are never worth a sweep.
+const SWEPT_MIN: usize = 1024;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const LONG: usize = 1 << 20;
+    const PATIENCE: Patience = Patience { usual: Duration::from_secs(1), in_need: Duration::from_millis(400) };
+
+    fn room() -> MessageRoom {
+        MessageRoom::new(1 << 20, 4 * LONG, PATIENCE)
+    }
+
+    fn host(number: u8) -> Host {
+        Host::of(&format!("10.0.0.{number}:1"))
+    }
+
+    fn begin(room: &MessageRoom, number: u8) -> Option<Arc<Unfinished>> {
+        Some(room.begin(LONG, room.take(host(number), LONG)?))
+    }
+
+    #[test]
+    fn a_message_comes_in_pieces_and_keeps_its_room_until_somebody_has_done_with_it() {
+        let room = room();
+        let message = begin(&room, 1).unwrap();
+        let sent: Bytes = (0..LONG + 10).map(|at| at as u8).collect::<Vec<_>>().into();
+        let mut first = sent.slice(..1000);
+        assert_eq!(message.push(&mut first).unwrap().map(|(bytes, _)| bytes), None);
+        let mut rest = sent.slice(1000..);
+        let (whole, share) = message.push(&mut rest).unwrap().unwrap();
+        assert_eq!((whole, rest.len()), (sent.slice(..LONG), 10), "what follows is left");
+        assert!(room.take(host(1), LONG).is_none());
+        drop(share);
+        assert!(room.take(host(1), LONG).is_some());
+    }
+
+    #[test]
+    fn messages_that_stand_still_leave_their_room_to_others_and_those_that_go_on_keep_it() {
+        let room = room();
+        let (still, going) = (begin(&room, 1).unwrap(), begin(&room, 2).unwrap());
+        let third = begin(&room, 3).unwrap();
+        assert!(begin(&room, 4).is_none(), "room for three with what hangs around them");
+        std::thread::sleep(PATIENCE.in_need * 3 / 2);
+        going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
+        third.push(&mut Bytes::from_static(b"a little")).unwrap();
+        assert!(begin(&room, 4).is_some());
+        assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), GivenUp);
+        assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
+        assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
+        assert!(room.time_left(&going).is_some());
+        std::thread::sleep(PATIENCE.usual);
+        assert_eq!(room.time_left(&going), None, "also when nobody needs the room");
+    }
+
+    #[test]
+    fn long_messages_and_one_host_leave_room_to_short_ones_and_to_others() {
+        let room = room();
+        let held: Vec<_> = std::iter::from_fn(|| begin(&room, 1)).collect();
+        assert_eq!(held.len(), 1, "half of the room, less what hangs around them");
+        assert!(room.take(host(1), 1000).is_some());
+        assert!(begin(&room, 2).is_some());
+    }
+
+    #[test]
+    fn those_that_have_ended_are_not_remembered() {
+        let room = room();
+        for _ in 0..10 * SWEPT_MIN {
+            begin(&room, 1).unwrap();
+        }
+        assert!(room.unfinished().all.len() <= SWEPT_MIN);
+    }
+}

@@ -1,0 +1,337 @@
+//! Takes the messages out of the body of a gRPC request.
+//!
+//! Each gives its length first. It is kept only if it can be of any use at that length, and if there is [room](MessageRoom) for it; then it is copied
+//! once, into a buffer of its own, since what the connection gives are parts of larger ones. One that is too long is passed over and not kept, so that
+//! its sender is still answered in the words of its service.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures::stream::Stream;
+use hyper::body::{Body, Incoming};
+use tokio::time::{Instant, Sleep, sleep_until};
+use tonic::Status;
+
+use super::message_room::{GivenUp, MessageRoom, Sender, Unfinished};
+use crate::api::allowance::Share;
+use crate::api::received::Received;
+use crate::channels::Channels;
+use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
+
+/// The messages of one request.
+pub(super) struct Messages<B = Incoming> {
+    /// `None` once nothing more is read.
+    body: Option<B>,
+    /// What was read and belongs to no message yet.
+    arrived: Bytes,
+    next: Next,
+    bounds: Bounds,
+    sender: Sender,
+    room: Arc<MessageRoom>,
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// How long messages may be.
+pub(super) struct Bounds {
+    /// Longer ones end the stream, as at Fabric's server.
+    pub bytes_max: usize,
+    /// Longer ones are passed over.
+    pub useful: Useful,
+}
+
+/// The length up to which a message can be of use.
+pub(super) enum Useful {
+    UpTo(usize),
+    /// An envelope for one of these channels.
+    Envelope(Channels),
+}
+
+impl Useful {
+    /// The greatest length, if `bytes` is more.
+    fn exceeded_by(&self, bytes: usize) -> Option<usize> {
+        let (counted, beside) = match self {
+            Self::UpTo(bytes_max) => (*bytes_max, 0),
+            Self::Envelope(_) if bytes <= ENVELOPE_BYTES_MIN => return None,
+            Self::Envelope(channels) => {
+                let of_channels = channels.list().into_iter().map(|it| it.config().batch_size().absolute_max_bytes);
+                let greatest = of_channels.max().map_or(0, |greatest| greatest as usize);
+                (greatest.max(ENVELOPE_BYTES_MIN), ENVELOPE_OVERHEAD_BYTES)
+            }
+        };
+        (bytes > counted.saturating_add(beside)).then_some(counted)
+    }
+}
+
+/// How far the next message is.
+enum Next {
+    /// Its flag and length, of which so many bytes are there.
+    Head([u8; HEAD_BYTES], usize),
+    /// It has no room yet, but some to wait.
+    Waiting {
+        length: usize,
+        _place: Option<[Share; 2]>,
+    },
+    Unfinished(Arc<Unfinished>),
+    PassedOver {
+        left: usize,
+        bytes: usize,
+        bytes_max: usize,
+    },
+}
+
+/// What has to come before a message can be given.
+enum Lacking {
+    Bytes,
+    Room,
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Messages<B>
+where
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    pub fn new(body: B, bounds: Bounds, sender: Sender, room: Arc<MessageRoom>) -> Self {
+        Self { body: Some(body), arrived: Bytes::new(), next: Next::START, bounds, sender, room, timer: None }
+    }
+
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Status>> {
+        loop {
+            match self.take_message()? {
+                Ok(message) => return Poll::Ready(Ok(Some(message))),
+                Err(Lacking::Room) => ready!(self.poll_timer(cx, ROOM_SOUGHT_EVERY)),
+                Err(Lacking::Bytes) => {
+                    self.let_go_of_what_is_read();
+                    match ready!(self.poll_body(cx)?) {
+                        Some(bytes) => self.arrived = bytes,
+                        None if matches!(self.next, Next::Head(_, 0)) => return Poll::Ready(Ok(None)),
+                        None => return Poll::Ready(Err(Status::internal("the stream ended inside a message"))),
+                    }
+                }
+            }
+        }
+    }
+
+    /// The next message, if enough has arrived.
+    fn take_message(&mut self) -> Result<Result<Received, Lacking>, Status> {
+        loop {
+            match &mut self.next {
+                Next::Head(head, len) => {
+                    let count = self.arrived.len().min(HEAD_BYTES - *len);
+                    self.arrived.copy_to_slice(&mut head[*len..*len + count]);
+                    *len += count;
+                    if *len < HEAD_BYTES {
+                        return Ok(Err(Lacking::Bytes));
+                    }
+                    let length = self.bounds.announced(*head)?;
+                    self.next = match self.bounds.useful.exceeded_by(length) {
+                        Some(bytes_max) => Next::PassedOver { left: length, bytes: length, bytes_max },
+                        None => Next::Waiting { length, _place: None },
+                    };
+                }
+                Next::Waiting { length, _place: place } => {
+                    let length = *length;
+                    let (host, is_whole) = (self.sender.host, self.arrived.len() >= length);
+                    let share =
+                        if is_whole { self.room.take_for_whole(host, length) } else { self.room.take(host, length) };
+                    let Some(share) = share else {
+                        if place.is_none() {
+                            *place = self.room.take_to_wait(&self.sender, length);
+                            let full = || Status::unavailable("too many messages are under way");
+                            place.as_ref().ok_or_else(full)?;
+                        }
+                        return Ok(Err(Lacking::Room));
+                    };
+                    if is_whole {
+                        let message = Bytes::copy_from_slice(&self.arrived[..length]);
+                        self.arrived.advance(length);
+                        return Ok(Ok(self.finish(Received::Whole(message, share.into()))));
+                    }
+                    self.next = Next::Unfinished(self.room.begin(length, share));
+                }
+                Next::Unfinished(message) => match message.push(&mut self.arrived) {
+                    Ok(Some((message, share))) => {
+                        return Ok(Ok(self.finish(Received::Whole(message, share.into()))));
+                    }
+                    Ok(None) => return Ok(Err(Lacking::Bytes)),
+                    Err(GivenUp) => return Err(given_up()),
+                },
+                Next::PassedOver { left, bytes, bytes_max } => {
+                    let count = self.arrived.len().min(*left);
+                    self.arrived.advance(count);
+                    *left -= count;
+                    if *left > 0 {
+                        return Ok(Err(Lacking::Bytes));
+                    }
+                    let message = Received::TooLong { bytes: *bytes, bytes_max: *bytes_max };
+                    return Ok(Ok(self.finish(message)));
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self, message: Received) -> Received {
+        self.next = Next::START;
+        self.timer = None;
+        self.let_go_of_what_is_read();
+        message
+    }
+
+    /// Even the empty rest of what was read keeps the connection's buffer that it is a part of.
+    fn let_go_of_what_is_read(&mut self) {
+        if self.arrived.is_empty() {
+            self.arrived = Bytes::new();
+        }
+    }
+
+    /// The next bytes, or the end. Ends a message that does not go on.
+    fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
+        loop {
+            let Some(body) = &mut self.body else { return Poll::Ready(Ok(None)) };
+            match Pin::new(body).poll_frame(cx) {
+                Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
+                    Ok(data) if !data.is_empty() => return Poll::Ready(Ok(Some(data))),
+                    // Trailers say nothing to a server.
+                    _ => {}
+                },
+                Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(Status::from_error(error.into()))),
+                Poll::Ready(None) => return Poll::Ready(Ok(None)),
+                Poll::Pending => {
+                    let Next::Unfinished(message) = &self.next else { return Poll::Pending };
+                    let left = self.room.time_left(message).ok_or_else(given_up)?;
+                    ready!(self.poll_timer(cx, left));
+                }
+            }
+        }
+    }
+
+    /// Ready when so much time has passed since the first call.
+    fn poll_timer(&mut self, cx: &mut Context<'_>, after: Duration) -> Poll<()> {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + after)));
+        ready!(timer.as_mut().poll(cx));
+        self.timer = None;
+        Poll::Ready(())
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Stream for Messages<B>
+where
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    type Item = Result<Received, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.body.is_none() {
+            return Poll::Ready(None);
+        }
+        let message = ready!(self.poll_message(cx)).transpose();
+        if !matches!(message, Some(Ok(_))) {
+            (self.body, self.next, self.arrived) = (None, Next::START, Bytes::new());
+        }
+        Poll::Ready(message)
+    }
+}
+
+impl Next {
+    const START: Self = Self::Head([0; HEAD_BYTES], 0);
+}
+
+impl Bounds {
+    /// Reads the head of a message.
+    fn announced(&self, [flag, length @ ..]: [u8; HEAD_BYTES]) -> Result<usize, Status> {
+        let length = u32::from_be_bytes(length) as usize;
+        match flag {
+            0 if length <= self.bytes_max => Ok(length),
+            0 => {
+                let text = format!("grpc: received message larger than max ({length} vs. {})", self.bytes_max);
+                Err(Status::resource_exhausted(text))
+            }
+            1 => Err(Status::unimplemented("compressed messages are not supported")),
+            _ => Err(Status::internal(format!("a message begins with {flag}, which is no flag of gRPC"))),
+        }
+    }
+}
+
+fn given_up() -> Status {
+    Status::deadline_exceeded("the rest of the message did not come")
+}
+
+/// A flag for compression, and four bytes of length.
+const HEAD_BYTES: usize = 5;
+/// How often a message looks for room.
+const ROOM_SOUGHT_EVERY: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::convert::Infallible;
+
+    use futures::stream::{self, StreamExt};
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+    use proptest::prelude::*;
+    use tonic::Code;
+
+    use super::*;
+    use crate::api::allowance::Host;
+
+    /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were passed over, and an error at most.
+    async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
+        let pieces: Vec<_> =
+            body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
+        let bounds = Bounds { bytes_max: 150_000, useful: Useful::UpTo(100_000) };
+        let messages =
+            Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Sender::at(Host::Here), Arc::default());
+        let read = messages.map(|message| match message {
+            Ok(Received::Whole(bytes, _)) => {
+                assert!(bytes.is_empty() || bytes.is_unique(), "it keeps nothing but itself");
+                Ok(Ok(bytes))
+            }
+            Ok(Received::TooLong { bytes, bytes_max }) => {
+                assert_eq!(bytes_max, 100_000);
+                Ok(Err(bytes))
+            }
+            Err(status) => Err(status.code()),
+        });
+        read.collect().await
+    }
+
+    #[tokio::test]
+    async fn messages_come_out_as_they_went_in_however_the_body_is_cut() {
+        let sizes = [0, 1, 90_000, 7, 100_000, 120_000, 30, 100_001, 0];
+        let sent: Vec<Bytes> = (1..).zip(sizes).map(|(fill, size)| vec![fill; size].into()).collect();
+        let body = sent.iter().map(|message| crate::api::service::frame(message)).collect::<Vec<_>>().concat();
+        let expected: Vec<_> =
+            sent.iter().map(|it| Ok(if it.len() > 100_000 { Err(it.len()) } else { Ok(it.clone()) })).collect();
+        for piece in [3, 5, 1000, 64 * 1024, body.len()] {
+            assert!(read(&body, piece).await == expected, "{piece}");
+        }
+    }
+
+    #[tokio::test]
+    async fn what_is_no_message_ends_the_stream() {
+        let good = crate::api::service::frame(b"good");
+        let too_long = [&[0][..], &150_001_u32.to_be_bytes()].concat();
+        let cases = [
+            (&too_long[..], Code::ResourceExhausted),
+            (&[1, 0, 0, 0, 1, 7], Code::Unimplemented),
+            (&[9, 0, 0, 0, 1, 7], Code::Internal),
+            (&[0, 0, 0, 0, 2, 7], Code::Internal),
+            (&[0, 0], Code::Internal),
+        ];
+        for (bad, code) in cases {
+            let body = [&good[..], bad].concat();
+            assert_eq!(read(&body, 4).await, [Ok(Ok(Bytes::from_static(b"good"))), Err(code)], "{bad:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_body_gives_messages_or_an_error(body in proptest::collection::vec(0..3_u8, 0..300), piece in 1..20_usize) {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            let read = runtime.block_on(read(&body, piece));
+            prop_assert!(read.iter().rev().skip(1).all(Result::is_ok), "an error is the last");
+        }
+    }
+}

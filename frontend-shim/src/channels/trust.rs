@@ -1,0 +1,30 @@
+//! The TLS clients that the channels' configurations name: their organizations' authorities, and their consenters.
+
+use block_store::group::contact_of;
+use bytes::Bytes;
+use fabric_channel::ChannelConfig;
+use replica_host::tls::trusted_clients::{Trust, TrustSource};
+
+use super::Channels;
+
+impl TrustSource for Channels {
+    fn revision(&self) -> u64 {
+        self.revision()
+    }
+
+    fn trust(&self) -> Trust {
+        let mut trust = Trust::default();
+        for channel in self.list() {
+            let (config, origin) = (channel.config(), format!("channel {}", channel.id()));
+            trust.authorities.extend(tls_authorities(&config).map(|der| (origin.clone(), der.clone())));
+            trust.pins.extend(config.consenters().iter().map(contact_of).flat_map(|it| [it.client_key, it.server_key]));
+        }
+        trust
+    }
+}
+
+/// The TLS root and intermediate certificates of all organizations of a channel, in DER.
+fn tls_authorities(config: &ChannelConfig) -> impl Iterator<Item = &Bytes> {
+    let of_msps = config.msps().iter().flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
+    of_msps.map(|certificate| certificate.der())
+}

@@ -1,0 +1,148 @@
+//! Where links put the pushed blocks of one channel, without waiting, and its collector finds them ([`frontend_client::pushed_blocks`]).
+//!
+//! The collector looks at those of the next number and moves the window, which gives the nodes credit to push more.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use frontend_client::message::{Bodies, Push};
+use frontend_client::pushed_blocks::PushedBlocks;
+use mod_smart::{FrontendId, ReplicaId, View};
+use tokio::sync::Notify;
+
+use crate::channels::Channel;
+use crate::links::frame::ToNode;
+use crate::links::node_handle::NodeHandle;
+
+/// The blocks that wait.
+#[derive(Debug)]
+pub(crate) struct Inbox {
+    channel: Arc<Channel>,
+    genesis: [u8; 32],
+    nodes: Vec<Arc<NodeHandle>>,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    blocks: PushedBlocks,
+    /// How far each node has been told that it may push.
+    credited: Vec<u64>,
+}
+
+impl Inbox {
+    pub(crate) fn new(
+        channel: Arc<Channel>,
+        genesis: [u8; 32],
+        frontend: FrontendId,
+        bodies: Bodies,
+        (view, nodes): (View, Vec<Arc<NodeHandle>>),
+    ) -> Self {
+        let blocks = PushedBlocks::new(channel.ledger().certified_height(), (frontend, bodies), view);
+        let state = Mutex::new(State { blocks, credited: vec![0; nodes.len()] });
+        Self { channel, genesis, nodes, state, changed: Notify::new() }
+    }
+
+    pub(crate) const fn channel(&self) -> &Arc<Channel> {
+        &self.channel
+    }
+
+    /// Header hash of block 0 as it is here.
+    pub(crate) const fn genesis(&self) -> [u8; 32] {
+        self.genesis
+    }
+
+    pub(crate) fn nodes(&self) -> &[Arc<NodeHandle>] {
+        &self.nodes
+    }
+
+    /// Takes a block from a node, or holds it against the node.
+    pub(crate) fn put(&self, node: &NodeHandle, push: Push) {
+        let number = push.number;
+        let (is_next, outcome) = {
+            let blocks = &mut self.lock().blocks;
+            (number == blocks.next(), blocks.put(node.replica, push))
+        };
+        if let Err((misbehaviour, what)) = outcome {
+            node.record.complain(misbehaviour, &format!("channel {}, block {number}: {what}", self.channel.id()));
+        }
+        if is_next {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Waits until there may be something new for the next block.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// What there is of the next block.
+    pub(crate) fn of_next(&self) -> Vec<(ReplicaId, Push)> {
+        self.lock().blocks.of_next().map(|(replica, push)| (replica, push.clone())).collect()
+    }
+
+    /// Asks a node for the body of the next block. False if it cannot be asked now.
+    pub(crate) fn fetch(&self, replica: ReplicaId) -> bool {
+        let blocks = &mut self.lock().blocks;
+        let fetch = ToNode::FetchBlock { channel: self.channel.id().clone(), number: blocks.next() };
+        let is_sent = self.nodes[replica.index()].send(fetch.encode()).is_ok();
+        if is_sent {
+            blocks.on_asked(replica);
+        }
+        is_sent
+    }
+
+    /// Forgets what a node has sent as the body of the next block: it has turned out wrong.
+    pub(crate) fn drop_body(&self, replica: ReplicaId) {
+        self.lock().blocks.drop_body(replica);
+    }
+
+    /// Goes on to the block after the next one, with a window of so many blocks.
+    pub(crate) fn advance(&self, window_blocks: u64) {
+        self.lock().blocks.advance(window_blocks);
+    }
+
+    /// Goes on to this block, a later one, with a window of so many blocks.
+    pub(crate) fn skip_to(&self, number: u64, window_blocks: u64) {
+        let blocks = &mut self.lock().blocks;
+        while blocks.next() < number {
+            blocks.advance(window_blocks);
+        }
+    }
+
+    /// Tells the nodes how far they may push, if it is worth a frame.
+    pub(crate) fn extend_credit(&self) {
+        let mut state = self.lock();
+        let (next, until) = (state.blocks.next(), state.blocks.until());
+        for node in &self.nodes {
+            let credited = state.credited[node.replica.index()];
+            if credited < until && credited.saturating_sub(next) <= (until - next) * 3 / 4 {
+                self.credit(&mut state, node);
+            }
+        }
+    }
+
+    /// A new session knows nothing of what was said in the one before, nor does a node that has just joined the channel.
+    pub(crate) fn on_connected(&self, node: &NodeHandle) {
+        let mut state = self.lock();
+        self.credit(&mut state, node);
+    }
+
+    /// Says that no more is wanted. A node without a session has nothing to forget.
+    pub(crate) fn unsubscribe(&self) {
+        let unsubscribe = ToNode::Unsubscribe { channel: self.channel.id().clone() }.encode();
+        for node in &self.nodes {
+            let _ = node.send(unsubscribe.clone());
+        }
+    }
+
+    fn credit(&self, state: &mut State, node: &NodeHandle) {
+        let (from, until) = (state.blocks.next(), state.blocks.until());
+        let subscribe = ToNode::Subscribe { channel: self.channel.id().clone(), from, until };
+        state.credited[node.replica.index()] = if node.send(subscribe.encode()).is_ok() { until } else { 0 };
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,108 @@
+//! One node as the rest of the frontend sees it: a place to put frames, and what is known of it.
+//!
+//! Frames can be put only while a session stands: what was meant for an old session never leaks into the next, which
+//! begins with what its node lacks.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use frontend_client::limits::{OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX};
+use frontend_client::link::{Link, Observation};
+use frontend_client::misbehaviour::Misbehaviour;
+use mod_smart::ReplicaId;
+use replica_host::net::outbox::Outbox;
+use tokio::sync::Notify;
+
+use crate::links::counters::NodeRecord;
+use crate::links::frame::ToNode;
+
+/// A node of the group.
+#[derive(Debug)]
+pub struct NodeHandle {
+    /// Its place in the view.
+    pub replica: ReplicaId,
+    /// What has been seen of it.
+    pub record: NodeRecord,
+    outbox: ArcSwapOption<Outbox>,
+    shown_up: Notify,
+}
+
+/// The frame was not taken: there is no session, or too much waits already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the node takes no more now")]
+pub struct NotSent;
+
+impl NodeHandle {
+    /// A node without a session.
+    #[must_use]
+    pub fn new(replica: ReplicaId, name: String) -> Self {
+        Self {
+            replica,
+            record: NodeRecord::new(replica, name),
+            outbox: ArcSwapOption::empty(),
+            shown_up: Notify::new(),
+        }
+    }
+
+    /// Does a session stand?
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.record.connected.load(Ordering::Relaxed)
+    }
+
+    /// Puts a frame into the session's outbox.
+    ///
+    /// # Errors
+    /// It was not taken.
+    pub fn send(&self, frame: Bytes) -> Result<(), NotSent> {
+        let outbox = self.outbox.load();
+        outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
+    }
+
+    /// The node is known to be up. One such sign is remembered until it is needed, so one of long ago can cost one
+    /// attempt that comes early.
+    pub(crate) fn show_up(&self) {
+        self.shown_up.notify_one();
+    }
+
+    /// Waits for a sign that the node is up.
+    pub(crate) async fn shown_up(&self) {
+        self.shown_up.notified().await;
+    }
+
+    /// A session stands from now on; gives the outbox that its writer drains.
+    pub fn open(&self) -> Arc<Outbox> {
+        let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
+        self.outbox.store(Some(outbox.clone()));
+        self.record.connected.store(true, Ordering::Relaxed);
+        self.record.sessions.fetch_add(1, Ordering::Relaxed);
+        outbox
+    }
+
+    /// The session is over.
+    pub(crate) fn close(&self) {
+        self.outbox.store(None);
+        self.record.connected.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Link for NodeHandle {
+    fn frame(request: &Bytes) -> Bytes {
+        ToNode::Submit(request.clone()).encode()
+    }
+
+    fn send(&self, frame: Bytes) -> bool {
+        self.send(frame).is_ok()
+    }
+
+    fn observe(&self, what: Observation) {
+        match what {
+            Observation::Held => _ = self.record.held.fetch_add(1, Ordering::Relaxed),
+            Observation::Overloaded => _ = self.record.overloaded.fetch_add(1, Ordering::Relaxed),
+            Observation::Lagging(is_lagging) => self.record.lagging.store(is_lagging, Ordering::Relaxed),
+            Observation::Garbage(what) => self.record.complain(Misbehaviour::Garbage, &what),
+        }
+    }
+}

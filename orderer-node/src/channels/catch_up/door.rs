@@ -1,0 +1,194 @@
+//! The other side: a node reads blocks here that it lacks.
+//!
+//! Only a consenter may, by the channel's newest configuration here ([`crate::sessions::rights`]), which is looked at after each look into the
+//! ledger. One ask is answered at a time, straight from the ledger into the socket, so a reader costs a few hundred kilobytes of memory, or
+//! one block; what it asks for ahead waits in its socket. One that stalls is let go.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, GivenBlock, LINKS_MAX, Told};
+use block_store::ledger::{Ledger, LedgerError};
+use fabric_proto::ChannelId;
+use fabric_proto::common::BlockMetadata;
+use frontend_shim::links::frame::{Read, VERSION};
+use prost::Message as _;
+use replica_host::net::framing::{FrameReader, FrameWriter};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+
+use super::limits::{READ_AT_ONCE_BYTES, READER_IDLE_MAX, READER_STALLED_MAX};
+use crate::execution::joined::JoinedChannel;
+use crate::sessions::rights::{Reader, Right};
+use crate::sessions::{Caller, SessionEnd, SessionHost};
+
+/// Serves a reader until either side ends it.
+pub(crate) async fn serve<R, W>(
+    host: Option<&SessionHost>,
+    read: Read,
+    caller: &Caller,
+    reader: FrameReader<R>,
+    mut writer: FrameWriter<W>,
+) -> Result<(), SessionEnd>
+where
+    R: AsyncRead + Unpin,
+    W: AsyncWrite + Unpin,
+{
+    let refusal = match host {
+        _ if read.version != VERSION => format!("this node speaks version {VERSION}, not {}", read.version),
+        None => format!("this node does not serve ordering group {}", read.group),
+        Some(host) => match Reader::new(host, caller) {
+            Ok(caller) => return Visit { host, caller: Arc::new(caller), writer }.serve(reader).await,
+            Err(error) => error.to_string(),
+        },
+    };
+    Err(refuse(&mut writer, refusal).await)
+}
+
+/// Tells the reader why it is served no more, if it takes the trouble to listen.
+async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: String) -> SessionEnd {
+    let telling = async {
+        writer.write_frame(Told::Refused(reason.clone()).encode()).await?;
+        writer.shutdown().await
+    };
+    if !matches!(timeout(READER_STALLED_MAX, telling).await, Ok(Ok(()))) {
+        tracing::debug!("could not tell a reader why it is refused");
+    }
+    SessionEnd::Refused(reason)
+}
+
+struct Visit<'a, W> {
+    host: &'a SessionHost,
+    caller: Arc<Reader>,
+    writer: FrameWriter<W>,
+}
+
+impl<W: AsyncWrite + Unpin> Visit<'_, W> {
+    async fn serve<R: AsyncRead + Unpin>(mut self, reader: FrameReader<R>) -> Result<(), SessionEnd> {
+        let replica = &self.host.inbox;
+        tokio::select! {
+            answered = self.answer(reader) => answered?,
+            () = replica.closed() => return Ok(()),
+        }
+        // The reader may be gone for good.
+        let _ = timeout(READER_STALLED_MAX, self.writer.shutdown()).await;
+        Ok(())
+    }
+
+    /// Answers until the reader closes the connection, or asks for nothing.
+    async fn answer<R: AsyncRead + Unpin>(&mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
+        self.tell(&Told::Welcome).await?;
+        self.writer.flush().await?;
+        loop {
+            let Ok(frame) = timeout(READER_IDLE_MAX, reader.read_frame()).await else { return Ok(()) };
+            let Some(frame) = frame.map_err(|error| SessionEnd::Garbage(error.to_string()))? else { return Ok(()) };
+            let ask = Ask::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
+            match ask {
+                Ask::Links { channel, last, count } => self.tell_links(&channel, last, count).await?,
+                Ask::Blocks { channel, from, count } => self.tell_blocks(&channel, from, count).await?,
+            }
+            let flushing = timeout(READER_STALLED_MAX, self.writer.flush()).await;
+            flushing.unwrap_or_else(|_| Err(stalled()))?;
+        }
+    }
+
+    /// Reads in the ledger of a channel, if the caller may.
+    async fn read<T: Send + 'static>(
+        &mut self,
+        channel: &ChannelId,
+        reading: impl FnOnce(&Ledger) -> Result<T, LedgerError> + Send + 'static,
+    ) -> Result<T, SessionEnd> {
+        let (caller, joined) = (Arc::clone(&self.caller), self.host.channels.get(channel));
+        let permitted = off_task(move || {
+            let Some(joined) = joined else { return Ok(Err("it is not joined".to_owned())) };
+            if let Err(why) = check(&caller, &joined) {
+                return Ok(Err(why));
+            }
+            let read = reading(&joined.ledger)?;
+            // Again, for the block that removes the caller may be among them.
+            Ok(check(&caller, &joined).map(|()| read))
+        });
+        match permitted.await? {
+            Ok(read) => Ok(read),
+            Err(why) => {
+                Err(refuse(&mut self.writer, format!("channel {channel} is not for you to read here: {why}")).await)
+            }
+        }
+    }
+
+    async fn tell_links(&mut self, channel: &ChannelId, last: u64, count: u16) -> Result<(), SessionEnd> {
+        let count = usize::from(count).min(LINKS_MAX);
+        let links = self.read(channel, move |ledger| ledger.links(last, count)).await?;
+        self.tell(&Told::Links(links)).await
+    }
+
+    async fn tell_blocks(&mut self, channel: &ChannelId, from: u64, count: u16) -> Result<(), SessionEnd> {
+        let until = from.saturating_add(u64::from(count).min(BLOCKS_MAX as u64));
+        let (mut next, mut bytes) = (from, 0);
+        while next < until && bytes < ANSWER_BYTES_MAX {
+            let blocks = self.read(channel, move |ledger| read_some(ledger, next..until)).await?;
+            if blocks.is_empty() {
+                break;
+            }
+            for block in blocks {
+                bytes += block.body.len();
+                self.tell(&Told::Block(block)).await?;
+                next += 1;
+            }
+        }
+        self.tell(&Told::End(next)).await
+    }
+
+    async fn tell(&mut self, told: &Told) -> Result<(), SessionEnd> {
+        let writing = timeout(READER_STALLED_MAX, self.writer.write_frame(told.encode())).await;
+        Ok(writing.unwrap_or_else(|_| Err(stalled()))?)
+    }
+}
+
+/// The first of these blocks: as many as there are and as are read at a time.
+fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<GivenBlock>, LedgerError> {
+    let (mut blocks, mut bytes) = (Vec::new(), 0);
+    for number in numbers {
+        let Some(block) = given(ledger, number)? else { break };
+        bytes += block.body.len();
+        blocks.push(block);
+        if bytes >= READ_AT_ONCE_BYTES {
+            break;
+        }
+    }
+    Ok(blocks)
+}
+
+/// Block 0 is for nobody: who asks has it.
+fn given(ledger: &Ledger, number: u64) -> Result<Option<GivenBlock>, LedgerError> {
+    let Some(block) = ledger.read(number)?.filter(|_| number > 0) else { return Ok(None) };
+    let metadata = BlockMetadata::decode(block.metadata()).unwrap_or_default();
+    let signatures = metadata.metadata.into_iter().next().unwrap_or_default();
+    Ok(Some(GivenBlock { number, signatures, body: block.data() }))
+}
+
+/// Whoever is no consenter of the channel is told why not.
+fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
+    match caller.right(channel) {
+        Ok(Right::Consenter) => Ok(()),
+        Ok(Right::Frontend | Right::FormerMember) => {
+            Err(format!("config sequence {} does not name you as a consenter", channel.newest_config().sequence()))
+        }
+        Err(no_right) => Err(no_right.to_string()),
+    }
+}
+
+/// Files are read beside the task.
+async fn off_task<T: Send + 'static>(
+    reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
+) -> Result<T, SessionEnd> {
+    let read = tokio::task::spawn_blocking(reading).await.map_err(std::io::Error::other)?;
+    Ok(read.map_err(|error| {
+        tracing::error!(%error, "cannot read blocks for another node");
+        std::io::Error::other(error)
+    })?)
+}
+
+fn stalled() -> std::io::Error {
+    std::io::Error::new(std::io::ErrorKind::TimedOut, "it does not take what it asked for")
+}

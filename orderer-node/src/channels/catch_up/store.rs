@@ -1,0 +1,293 @@
+//! Blocks that a source gave: judged and signed by us as well, each for itself, and stored one after the other.
+
+use std::sync::Arc;
+
+use block_store::body::read_body;
+use block_store::certificate::{CertificateJudge, JudgeError, Verdict};
+use block_store::consenter_history::HistoryError;
+use block_store::fetch::GivenBlock;
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, LedgerError};
+use bytes::Bytes;
+use fabric_channel::BlockVerifier;
+use fabric_proto::ChannelId;
+use fabric_proto::block::{data_hash, header_hash, is_config};
+use fabric_proto::common::{Block, BlockData, BlockHeader, BlockMetadata, Metadata, OrdererBlockMetadata};
+use fabric_proto::metadata::{block_metadata, last_config_index, metadata_value, signatures_slot};
+use frontend_client::misbehaviour::Misbehaviour;
+use mod_smart::ReplicaId;
+use prost::Message as _;
+
+use super::opinions::Opinions;
+use super::section::Expected;
+use crate::channels::verified_chain::{VerifiedChain, good_signatures};
+use crate::execution::signer::{BlockSigner, SignatureStyle};
+use crate::fault::Fault;
+
+/// Puts fetched blocks into the ledger of one channel.
+pub(super) struct BlockStore {
+    pub(super) channel: ChannelId,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) group: Arc<OrderingGroup>,
+    pub(super) signer: BlockSigner,
+    pub(super) style: SignatureStyle,
+    /// The last block that the group did not make: the one after which it took the channel up.
+    pub(super) taken_up_at: u64,
+    /// What the signatures of blocks without a certificate are over.
+    pub(super) opinions: Opinions,
+}
+
+/// What a configuration says of the blocks under it. The same until the next config block.
+pub(super) struct Rules {
+    last_config: u64,
+    /// None if the configuration cannot be read in this version, or is another group's: no certificate is believed then.
+    judge: Option<CertificateJudge>,
+    /// Of blocks that others made: they are certified if a peer would take them. None behind the last of these.
+    others: Option<(u64, BlockVerifier)>,
+}
+
+/// A block that is the expected one, ready to be stored.
+pub(super) struct Judged {
+    expected: Expected,
+    given: GivenBlock,
+    source: ReplicaId,
+    /// What its signatures were judged by. A config block ahead of it may have brought others.
+    rules: Arc<Rules>,
+    signed: Result<Signed, Refused>,
+    is_config: bool,
+}
+
+/// What is stored of a block.
+struct Signed {
+    /// With our signature alone.
+    encoded: Bytes,
+    /// What certifies it, if that has come with it: the content of its signatures slot.
+    certificate: Option<Bytes>,
+    complaint: Option<Complaint>,
+}
+
+/// What came with a block in its signatures slot.
+enum Signatures {
+    /// A certificate.
+    Complete(Metadata),
+    /// Fewer.
+    Few,
+    /// Nothing that could be judged.
+    Unknown,
+}
+
+/// What was stored of some blocks.
+pub(super) struct Put {
+    pub(super) stored: Vec<Stored>,
+    /// The rules for the block after them.
+    pub(super) rules: Arc<Rules>,
+    /// Why the rest was not.
+    pub(super) outcome: Result<(), Refused>,
+}
+
+/// A block that was stored.
+pub(super) struct Stored {
+    pub(super) is_certified: bool,
+    /// What was wrong around it: the block is the right one all the same.
+    pub(super) complaint: Option<Complaint>,
+}
+
+/// Something that no correct node sends.
+pub(super) type Complaint = (Misbehaviour, String);
+
+/// Why a block was not stored.
+pub(super) enum Refused {
+    /// The source's fault.
+    Lie(Complaint),
+    /// Nobody has its certificate, and another source must say first what its signatures are over.
+    Unclear,
+    /// Ours.
+    Fault(Fault),
+}
+
+impl From<LedgerError> for Refused {
+    fn from(error: LedgerError) -> Self {
+        Self::Fault(error.into())
+    }
+}
+
+impl BlockStore {
+    /// Judges a block by itself: it must be the expected one. Its certificate is judged by these rules. Takes long, and
+    /// leaves the ledger alone: any number of blocks can be judged at a time.
+    pub(super) fn judge(
+        &self,
+        rules: Arc<Rules>,
+        expected: Expected,
+        given: GivenBlock,
+        source: ReplicaId,
+    ) -> Result<Judged, Refused> {
+        let Expected { number, previous_hash, .. } = expected;
+        let (data, data_hash) =
+            check_body(expected, &given.body).map_err(|what| Refused::Lie((Misbehaviour::WrongBody, what)))?;
+        let header = BlockHeader {
+            number,
+            previous_hash: Bytes::copy_from_slice(&previous_hash),
+            data_hash: Bytes::copy_from_slice(&data_hash),
+        };
+        let is_config = is_config(&data.data);
+        let last_config = if is_config { number } else { rules.last_config };
+        let signatures = rules.judge(&header, &given.signatures, last_config);
+        if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
+            self.opinions.hear(number, source, &given.signatures);
+        }
+        let signed = self.sign((header, data), last_config, signatures);
+        Ok(Judged { expected, given, source, rules, signed, is_config })
+    }
+
+    /// The block with our signature over what the others sign.
+    fn sign(
+        &self,
+        (header, data): (BlockHeader, BlockData),
+        last_config: u64,
+        signatures: Result<Signatures, String>,
+    ) -> Result<Signed, Refused> {
+        let own_value = || metadata_value(last_config, Bytes::new());
+        let known = || {
+            let value = self.opinions.value(header.number).ok_or(Refused::Unclear);
+            value.map(|value| if names(&value, last_config) { value } else { own_value() })
+        };
+        let (certificate, value, complaint) = match signatures {
+            Ok(Signatures::Complete(certificate)) => (Some(certificate.clone()), certificate.value, None),
+            Ok(Signatures::Few) => (None, known()?, None),
+            Ok(Signatures::Unknown) => (None, own_value(), None),
+            Err(what) => (None, known()?, Some((Misbehaviour::WrongSignature, what))),
+        };
+        let said = OrdererBlockMetadata::decode(value.clone()).unwrap_or_default();
+        let own = self.signer.sign(self.style, &value, &header.der()).map_err(Refused::Fault)?;
+        let mut metadata = block_metadata(last_config, said.consenter_metadata, Vec::new());
+        metadata.metadata[0] = signatures_slot(value, vec![own]);
+        let block = Block { header: Some(header), data: Some(data), metadata: Some(metadata) };
+        let encoded = block.encode_to_vec().into();
+        let certificate = certificate.map(|Metadata { value, signatures }| signatures_slot(value, signatures));
+        Ok(Signed { encoded, certificate, complaint })
+    }
+
+    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of them.
+    /// Takes long: not for a task.
+    pub(super) fn put(&self, blocks: Vec<Judged>, rules: Arc<Rules>) -> Put {
+        let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
+        for judged in blocks {
+            match self.put_one(judged, &mut put.rules) {
+                Ok(stored) => put.stored.push(stored),
+                Err(refused) => {
+                    put.outcome = Err(refused);
+                    break;
+                }
+            }
+        }
+        put
+    }
+
+    fn put_one(&self, judged: Judged, rules: &mut Arc<Rules>) -> Result<Stored, Refused> {
+        // It was judged before a config block ahead of it had been stored.
+        let is_outdated = !Arc::ptr_eq(&judged.rules, rules);
+        let judged = if is_outdated {
+            self.judge(Arc::clone(rules), judged.expected, judged.given, judged.source)?
+        } else {
+            judged
+        };
+        let number = judged.expected.number;
+        let Signed { encoded, certificate, complaint } = judged.signed?;
+        self.ledger.append(number, encoded)?;
+        let is_certified = certificate.is_some();
+        if let Some(slot0) = certificate {
+            self.ledger.certify(number, slot0)?;
+        }
+        self.opinions.forget(number);
+        if judged.is_config {
+            *rules = self.rules_after(number)?;
+        }
+        Ok(Stored { is_certified, complaint })
+    }
+
+    /// The rules for the block after this one, which the ledger has. Reads files: not for a task.
+    pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Refused> {
+        let malformed = || Refused::Fault(Fault::Diverged { channel: self.channel.to_string(), number });
+        let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
+        let block = Block::decode(stored.encoded()).map_err(|_| malformed())?;
+        let last_config = last_config_index(&block).map_err(|_| malformed())?;
+        let others = self.rules_of_others(number);
+        let judge = match CertificateJudge::after(&self.ledger, number, &self.group) {
+            Ok(judge) => Some(judge),
+            Err(JudgeError::History(HistoryError::Ledger(error))) => return Err(error.into()),
+            Err(error) => {
+                if others.is_none() {
+                    tracing::warn!(channel = %self.channel, %error, "blocks are fetched without their certificates");
+                }
+                None
+            }
+        };
+        Ok(Arc::new(Rules { last_config, judge, others }))
+    }
+
+    /// The rules for the block after this one, if others made it.
+    fn rules_of_others(&self, number: u64) -> Option<(u64, BlockVerifier)> {
+        let chain = (number < self.taken_up_at).then(|| VerifiedChain::below(&self.ledger, number + 1).ok())??;
+        Some((self.taken_up_at, BlockVerifier::new(chain.config()?)))
+    }
+}
+
+impl Judged {
+    /// Bytes of its body.
+    pub(super) fn bytes(&self) -> usize {
+        self.given.body.len()
+    }
+}
+
+impl Rules {
+    /// The certificate in what a source gives as a block's signatures, if it is one. It vouches for the metadata value, too, but not
+    /// for the config block that this names: we know that one ourselves, what is stored is built upon it, and on some channels a
+    /// single liar makes a certificate.
+    fn judge(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
+        let decode = || Metadata::decode(given.clone()).map_err(|error| error.to_string());
+        let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
+            let metadata = BlockMetadata { metadata: vec![given.clone()] };
+            if verifier.verify_signatures(header, &metadata).is_err() {
+                return Ok(Signatures::Unknown);
+            }
+            let slot0 = good_signatures(verifier, header, decode()?);
+            // Orderers before 1.4.1 signed no value.
+            if slot0.value.is_empty() {
+                return Ok(Signatures::Complete(slot0));
+            }
+            (slot0, true)
+        } else {
+            let Some(judge) = &self.judge else { return Ok(Signatures::Unknown) };
+            let slot0 = decode()?;
+            match judge.judge(header, &slot0) {
+                Verdict::Certified => (slot0, true),
+                Verdict::TooFew => (slot0, false),
+                Verdict::Wrong(what) => return Err(what),
+            }
+        };
+        if !names(&slot0.value, last_config) {
+            return Err(format!("it does not name block {last_config} as the last config block"));
+        }
+        Ok(if is_certified { Signatures::Complete(slot0) } else { Signatures::Few })
+    }
+
+    fn verifier_of_others(&self, number: u64) -> Option<&BlockVerifier> {
+        self.others.as_ref().filter(|(last, _)| number <= *last).map(|(_, verifier)| verifier)
+    }
+}
+
+/// Does a metadata value name this block as the last config block?
+fn names(value: &Bytes, last_config: u64) -> bool {
+    let said = OrdererBlockMetadata::decode(value.clone()).ok().and_then(|said| said.last_config);
+    said.is_some_and(|said| said.index == last_config)
+}
+
+/// The data of a block, and its hash, if it is what the header's hash says.
+fn check_body(expected: Expected, body: &Bytes) -> Result<(BlockData, [u8; 32]), String> {
+    let data = read_body(body)?;
+    let data_hash = data_hash(&data.data);
+    if header_hash(expected.number, &expected.previous_hash, &data_hash) != expected.header_hash {
+        return Err("it does not belong to the header that the chain says".to_owned());
+    }
+    Ok((data, data_hash))
+}

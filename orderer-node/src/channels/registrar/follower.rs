@@ -1,0 +1,194 @@
+//! Following a channel from outside: blocks are pulled by Deliver from the orderers that the configuration names, and
+//! verified as a peer verifies them.
+//!
+//! That is how a node comes to a channel that it joins from a later block (onboarding), and what it does on a channel that
+//! it is no consenter of. One source at a time is believed in nothing: each block needs the number and hash that follow,
+//! and a signature set that satisfies BlockValidation under the configuration in force there. Before the join block
+//! nothing anchors that configuration, so the chain found is only good once it holds exactly that block; until then a
+//! source can at most waste time: once so many give a block that does not fit that one of them is correct, what is here is
+//! thrown away. Contract, sections 5 and 8.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use block_store::ledger::{Ledger, LedgerError};
+use fabric_proto::common::Block;
+use replica_host::tls::identity::TlsIdentity;
+use tokio::time::timeout;
+
+use super::former_groups::FormerGroups;
+use super::join_block::{JoinBlock, OurKeys, group_of};
+use super::sources::{asker, sources};
+use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
+use crate::client::{ClientError, DeliverClient, Endpoint, Seek};
+
+/// One channel that is followed.
+#[derive(Debug)]
+pub(super) struct Follower {
+    pub(super) join: JoinBlock,
+    pub(super) ledger: Arc<Ledger>,
+    /// The first block to pull.
+    pub(super) next: u64,
+    /// The groups that it has left: they take nobody back.
+    pub(super) left: FormerGroups,
+    pub(super) keys: OurKeys,
+    /// What we show to orderers; without it they are reached in the clear.
+    pub(super) tls: Option<TlsIdentity>,
+    /// Where among the sources to begin, so that each attempt begins with another one.
+    pub(super) attempt: usize,
+}
+
+/// Why a channel is followed no longer.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// The configuration in force names this node as a consenter, and the join block is stored.
+    IsConsenter,
+    /// What was pulled is another chain than that of the join block. The ledger is worth nothing.
+    OtherChain {
+        /// Who gave the newest block of it.
+        source: String,
+    },
+}
+
+/// Why pulling from a source ended.
+#[derive(Debug, thiserror::Error)]
+enum PullEnd {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("no block for {} s", .0.as_secs())]
+    Silent(Duration),
+    #[error("it ended a range without end")]
+    Ended,
+    #[error("block {number}: {why}")]
+    Refused { number: u64, why: String },
+    #[error("block {0} is signed by the consenters and does not follow the one that is here")]
+    Contradicted(u64),
+    #[error("the ledger: {0}")]
+    Ledger(#[from] LedgerError),
+    #[error("this node is stopping")]
+    Stopping,
+    #[error("another chain")]
+    OtherChain,
+}
+
+impl Follower {
+    /// Follows until there is nothing more to follow.
+    ///
+    /// # Errors
+    /// The ledger cannot be read or written, or holds another history than the orderers.
+    pub(super) async fn run(self) -> anyhow::Result<Outcome> {
+        let mut position = VerifiedChain::below(&self.ledger, self.next)?;
+        let channel = self.join.config.channel_id().clone();
+        let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
+        // Who gave a block that does not fit, and who the newest one that is here.
+        let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
+        let mut contradicting = BTreeSet::new();
+        for turn in self.attempt.. {
+            if self.is_consenter(&position) {
+                return Ok(Outcome::IsConsenter);
+            }
+            let sources = self.sources(&position);
+            let Some(endpoint) = sources.get(turn % sources.len().max(1)) else {
+                anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
+            };
+            let before = position.next();
+            let pulled = self.pull(endpoint, &mut position).await;
+            if position.next() > before {
+                contradicting.clear();
+                newest_from = Some(endpoint.name().to_owned());
+            }
+            // Whoever has waited for a silent source has had its pause.
+            let is_prompt = position.next() > before || matches!(pulled, Err(PullEnd::Silent(_)));
+            match pulled {
+                Ok(()) => continue,
+                Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
+                Err(PullEnd::Ledger(error)) => return Err(error.into()),
+                Err(end) => {
+                    if matches!(end, PullEnd::Refused { .. }) && position.next() <= self.join.number {
+                        unfitting.insert(endpoint.name().to_owned());
+                        if unfitting.len() > self.faults() {
+                            let source = newest_from.unwrap_or_else(|| "an earlier source".to_owned());
+                            return Ok(Outcome::OtherChain { source });
+                        }
+                    }
+                    if matches!(end, PullEnd::Contradicted(_)) {
+                        // Every source has had its turn when one comes for the second time, and none went on with our chain.
+                        let is_again = !contradicting.insert(endpoint.name().to_owned());
+                        if is_again && contradicting.len() > self.faults() {
+                            anyhow::bail!("{end}: remove the channel here and join it again");
+                        }
+                    }
+                    failures += 1;
+                    if failures.is_power_of_two() {
+                        let next = position.next();
+                        tracing::info!(%channel, source = endpoint.name(), next, failures, "pulling blocks ended: {end}");
+                    }
+                }
+            }
+            pause = if is_prompt { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            tokio::time::sleep(pause).await;
+        }
+        unreachable!("turns do not end")
+    }
+
+    fn is_consenter(&self, position: &VerifiedChain) -> bool {
+        let Some(config) = position.config() else { return false };
+        position.next() > self.join.number
+            && group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
+            && !self.left.is_closed_at(&self.ledger, (position.next(), config.sequence()))
+    }
+
+    /// How many of those who order the channel may lie.
+    fn faults(&self) -> usize {
+        group_of(&self.join.config).map_or(0, |group| group.view().f())
+    }
+
+    /// The orderers of the newest configuration known.
+    fn sources(&self, position: &VerifiedChain) -> Vec<Endpoint> {
+        let config = position.config().filter(|_| position.next() > self.join.number).unwrap_or(&self.join.config);
+        sources(config, self.tls.as_ref())
+    }
+
+    /// Pulls from one source, until it fails or this node turns out to be a consenter.
+    async fn pull(&self, endpoint: &Endpoint, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+        let connection = endpoint.connect().await?;
+        let asker = asker(&self.join.config, &self.keys, self.tls.as_ref());
+        let mut blocks = DeliverClient::open(&connection, &asker, Seek::from(position.next())).await?;
+        while !self.is_consenter(position) {
+            let patience = if position.next() <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
+            let block = timeout(patience, blocks.next()).await.map_err(|_| PullEnd::Silent(patience))??;
+            self.take(block.ok_or(PullEnd::Ended)?, position).await?;
+        }
+        Ok(())
+    }
+
+    /// Verifies the next block and stores it.
+    async fn take(&self, block: Block, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+        let (number, channel) = (position.next(), self.join.config.channel_id());
+        if number > self.join.number && position.is_contradicted_by(&block) {
+            return Err(PullEnd::Contradicted(number));
+        }
+        let verified = position.verify(channel, &block).map_err(|why| PullEnd::Refused { number, why })?;
+        if number == self.join.number && verified.hash() != self.join.header_hash {
+            return Err(PullEnd::OtherChain);
+        }
+        position.advance(self.store(verified).await?);
+        Ok(())
+    }
+
+    async fn store(&self, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
+        let ledger = Arc::clone(&self.ledger);
+        let storing = tokio::task::spawn_blocking(move || block.store(&ledger).map(|()| block));
+        Ok(storing.await.map_err(|_| PullEnd::Stopping)??)
+    }
+}
+
+/// While the join block is ahead, a block is known to exist.
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
+const QUIET_MAX: Duration = Duration::from_secs(15);
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,109 @@
+//! The groups that a channel has left, as far as this node knows: noted on its disk, and not forgotten with the channel.
+//!
+//! The folder of such a group may be deleted. If the channel is removed then and joined again from its first block, the group must not begin anew and
+//! order other blocks in the place of those that exist. What follows its stretch of the chain is fetched instead.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::Context as _;
+use block_store::consenter_history::{Era, era_of, eras};
+use block_store::ledger::Ledger;
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+use replica_host::settings::GroupSettings;
+
+use super::{Inner, kept_settings};
+
+/// What a channel has left. Another channel of the same name has another first block.
+#[derive(Debug)]
+pub(super) struct FormerGroups {
+    noted: BTreeSet<String>,
+    settings: GroupSettings,
+    /// Where the folders of groups are.
+    groups: PathBuf,
+    /// The sequence of the configuration that was looked at last, and whether its group was one of these.
+    judged: Mutex<Option<(u64, bool)>>,
+}
+
+impl Inner {
+    /// The groups that the channel in this ledger has left, with these stretches of its chain among them. Reads and writes files.
+    pub(super) fn former_groups(
+        &self,
+        id: &ChannelId,
+        ledger: &Ledger,
+        former: &[Era],
+    ) -> anyhow::Result<FormerGroups> {
+        let settings = self.hosting.settings().clone();
+        let mut noted = self.store.left(id)?;
+        let known = noted.len();
+        for era in former {
+            noted.insert(note(ledger, era.group(&settings)?.id())?);
+        }
+        if noted.len() > known {
+            // Whoever loses its blocks with the power may still need the group.
+            ledger.sync()?;
+            self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
+        }
+        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), judged: Mutex::default() })
+    }
+
+    /// Has a channel that is joined here moved from this group? In doubt it has. Reads files.
+    pub(super) fn is_former(&self, group: GroupId) -> bool {
+        let name = hex::encode(group.0);
+        let joined: Vec<ChannelId> = self.entries().keys().cloned().collect();
+        joined.iter().any(|id| self.store.left(id).map_or(true, |notes| notes.iter().any(|note| note.contains(&name))))
+    }
+
+    /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes files.
+    pub(super) fn note_ended(&self, id: &ChannelId, ledger: &Ledger, group: GroupId) -> anyhow::Result<()> {
+        let mut noted = self.store.left(id)?;
+        if noted.insert(note(ledger, group)? + ENDED) {
+            self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
+        }
+        Ok(())
+    }
+}
+
+impl FormerGroups {
+    /// Is there no way back into this one? One that still has certificates of later blocks to give, because these are here, takes its members
+    /// back if it has not ended and its folder is there. Reads files.
+    pub(super) fn is_closed(&self, ledger: &Ledger, group: GroupId, has_later: bool) -> anyhow::Result<bool> {
+        if self.noted.is_empty() {
+            return Ok(false);
+        }
+        let note = note(ledger, group)?;
+        let has_later = has_later && kept_settings::is_known(&self.groups, group);
+        Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
+    }
+
+    /// The same of the one that orders the block of this number, which stands under the configuration of this sequence. Reads files whenever that is
+    /// another one.
+    pub(super) fn is_closed_at(&self, ledger: &Ledger, (next, sequence): (u64, u64)) -> bool {
+        if self.noted.is_empty() {
+            return false;
+        }
+        let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, is_closed)) = judged.filter(|(at, _)| *at == sequence) {
+            return is_closed;
+        }
+        let judge = || {
+            let all = eras(ledger)?;
+            let era = era_of(&all, next.max(1)).context("no configuration")?;
+            let has_later = all.last().is_some_and(|newest| newest.moves > era.moves);
+            self.is_closed(ledger, era.group(&self.settings)?.id(), has_later)
+        };
+        let is_closed = judge().unwrap_or(false);
+        *judged = Some((sequence, is_closed));
+        is_closed
+    }
+}
+
+/// Behind the note of a group in which nobody is left.
+const ENDED: &str = " ended";
+
+fn note(ledger: &Ledger, group: GroupId) -> anyhow::Result<String> {
+    let first = ledger.read(0)?.context("the ledger has no first block")?;
+    Ok(format!("{} {}", hex::encode(first.header.hash()), hex::encode(group.0)))
+}

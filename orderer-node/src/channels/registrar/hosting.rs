@@ -1,0 +1,426 @@
+//! The ordering groups that this process hosts: started when the first channel of one is joined, shared by all channels of
+//! the same consenters.
+
+mod ending;
+mod inheritance;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::Context as _;
+use block_store::group::OrderingGroup;
+use blockcutter::{Level, Verification};
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::links::router::Router;
+use frontend_shim::release::Notice;
+use mod_smart::quorum::Voters;
+use mod_smart::{GroupId, Limits, ReplicaId};
+use replica_host::disk::DirDisk;
+use replica_host::journal::Durability;
+use replica_host::keys::{VoteBinding, VoteKey};
+use replica_host::mesh::{Mesh, MeshDoor, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::net::directory::Directory;
+use replica_host::settings::GroupSettings;
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::work_pool::WorkPool;
+use tokio::sync::oneshot;
+
+use self::ending::{OnCall, Origin};
+use super::destinations::{ChannelDestinations, Destination};
+use super::join_block::Membership;
+use super::kept_settings;
+use crate::channels::catch_up::BlockSource;
+use crate::execution::embedded::{self, EmbeddedFrontend};
+use crate::execution::group::{self, GroupHandle, GroupSetup};
+use crate::execution::hosted::Control;
+use crate::execution::joined::{JoinedChannel, JoinedChannels};
+use crate::execution::resubmission::{self, LeftOvers};
+use crate::fault::{Fault, Faults};
+use crate::keys::{LevelNotice, NodeKeyring};
+use crate::sessions::SessionHost;
+
+/// What every group of this process works with.
+#[derive(Debug)]
+pub struct HostingSetup {
+    /// Signs blocks.
+    pub identity: Arc<SigningIdentity>,
+    /// Shown to other nodes when this one connects to them.
+    pub mesh_identity: TlsIdentity,
+    /// Where nodes are dialled that are not where the channels' configurations say.
+    pub addresses: BTreeMap<String, String>,
+    /// Journals and checkpoints live in folders below this one,
+    pub dir: PathBuf,
+    /// journals in folders below this one if there is one.
+    pub journal_dir: Option<PathBuf>,
+    /// Whether journals wait for the disk.
+    pub durability: Durability,
+    /// How far frontends are relied on.
+    pub verification: Verification,
+    /// Limits of the protocol.
+    pub limits: Limits,
+    /// What the members of groups share.
+    pub settings: GroupSettings,
+    /// Checks what clients send.
+    pub verify: WorkPool,
+    /// Checks what the other members say.
+    pub hear: WorkPool,
+    /// Signs.
+    pub sign: WorkPool,
+    /// Where links of other replicas come in.
+    pub mesh_door: MeshDoor,
+    /// Where the envelopes of clients are sent; none if this node serves no clients.
+    pub router: Option<Arc<Router>>,
+    /// Where faults go.
+    pub faults: Faults,
+}
+
+/// The groups at work.
+#[derive(Debug)]
+pub struct Hosting {
+    setup: HostingSetup,
+    /// The last one that this node consents to.
+    level: Level,
+    groups: Mutex<BTreeMap<GroupId, Running>>,
+    ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
+    destinations: ChannelDestinations,
+}
+
+/// A group, with what it takes to end it.
+#[derive(Debug)]
+struct Running {
+    hosted: Arc<HostedGroup>,
+    origin: Origin,
+    left_overs: LeftOvers,
+}
+
+/// Channels that come to a group.
+#[derive(Debug)]
+pub(super) struct Joining {
+    /// The configuration of one of them.
+    pub(super) config: ChannelConfig,
+    /// The group.
+    pub(super) group: OrderingGroup,
+    /// Our place in it.
+    pub(super) membership: Membership,
+    /// The channels that it orders.
+    pub(super) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
+    /// Channels that it ordered before they moved: their blocks are read by members who come late.
+    pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
+    /// Whether envelopes wait for it.
+    pub(super) arrival: Arrival,
+}
+
+/// What clients see of a channel that comes to a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    /// It is served, and refuses envelopes until enough members are in reach.
+    Here,
+    /// It was served by another group just now: its envelopes wait until enough members are in reach.
+    Moving,
+}
+
+/// One group at work.
+#[derive(Debug)]
+pub struct HostedGroup {
+    /// Our place in it.
+    pub me: ReplicaId,
+    /// Its links.
+    pub mesh: MeshHandle,
+    /// Its tasks.
+    pub group: GroupHandle,
+    /// The frontend of our own clients.
+    pub frontend: Option<EmbeddedFrontend>,
+    /// What channels that moved have left over, and their new groups do not take yet.
+    pub left_over: Arc<resubmission::Kept>,
+}
+
+impl Hosting {
+    pub(super) fn new(setup: HostingSetup, level: Level) -> Self {
+        let destinations = ChannelDestinations::new(setup.settings.clone());
+        Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
+    }
+
+    /// The groups at work, in the order of their ids.
+    #[must_use]
+    pub fn list(&self) -> Vec<Arc<HostedGroup>> {
+        self.groups().values().map(|running| Arc::clone(&running.hosted)).collect()
+    }
+
+    /// What sessions of frontends and readers of blocks are served by.
+    #[must_use]
+    pub fn session_hosts(&self) -> Vec<Arc<SessionHost>> {
+        self.groups().values().map(|running| Arc::clone(&running.hosted.group.sessions)).collect()
+    }
+
+    /// Takes these channels of one group in, and starts the group if it does not run yet.
+    ///
+    /// # Errors
+    /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one are in.
+    pub(super) async fn attach(&self, joining: Joining) -> anyhow::Result<()> {
+        let Joining { config, group: ordering, membership, channels, former, arrival } = joining;
+        let hosted = match self.find(ordering.id()) {
+            Some(hosted) => {
+                for (id, channel) in channels.iter().chain(&former) {
+                    hosted.join(id, channel).await?;
+                }
+                hosted
+            }
+            None => {
+                let before = self.on_call(ordering.id());
+                let (joined, settled) =
+                    before.map(|origin| (origin.channels.list(), origin.settled)).unwrap_or_default();
+                let joined = Arc::unwrap_or_clone(joined).into_iter().chain(channels.iter().chain(&former).cloned());
+                let channels: JoinedChannels = joined.collect();
+                let directory = self.directory(&ordering, channels.clone());
+                self.start(Origin { config, group: ordering, membership, channels, directory, settled }).await?
+            }
+        };
+        let Some(frontend) = &hosted.frontend else {
+            // What it leaves over when it moves waits for its next group.
+            for (id, channel) in channels {
+                self.destinations.set(id, Destination { group: hosted.id(), way: None, channel });
+            }
+            return Ok(());
+        };
+        for (id, channel) in channels {
+            // Without clients of its own a node has no use for certificates.
+            if self.collects() {
+                frontend.add_channel(Arc::clone(&channel.served))?;
+            }
+            let way = Some(frontend.as_submit());
+            self.destinations.set(id.clone(), Destination { group: hosted.id(), way, channel });
+            let Some(router) = &self.setup.router else { continue };
+            match arrival {
+                Arrival::Here => router.add(id, frontend.as_submit()),
+                Arrival::Moving => {
+                    router.hold(id.clone());
+                    tokio::spawn(self.destinations.clone().route(
+                        id,
+                        hosted.id(),
+                        frontend.clone(),
+                        Arc::clone(router),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Are certificates collected here?
+    pub(super) const fn collects(&self) -> bool {
+        self.setup.router.is_some()
+    }
+
+    /// The group, if it is at work.
+    pub(super) fn find(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
+        self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
+    }
+
+    /// Where the folders of groups are.
+    pub(super) fn dir(&self) -> &Path {
+        &self.setup.dir
+    }
+
+    /// Has this group ever worked here?
+    pub(super) fn has_worked(&self, group: GroupId) -> bool {
+        kept_settings::is_known(&self.setup.dir, group)
+    }
+
+    /// What the members of groups share.
+    pub(super) const fn settings(&self) -> &GroupSettings {
+        &self.setup.settings
+    }
+
+    /// A channel has gone to a group without this node.
+    pub(super) fn set_elsewhere(&self, channel: &ChannelId) {
+        self.destinations.set_elsewhere(channel);
+    }
+
+    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected in
+    /// its old one. Other members may still read them there.
+    pub(super) fn let_move(&self, group: GroupId, channel: &ChannelId) {
+        if let Some(router) = &self.setup.router {
+            router.hold(channel.clone());
+        }
+        let hosted = self.find(group);
+        if let Some(frontend) = hosted.as_ref().and_then(|hosted| hosted.frontend.as_ref()) {
+            frontend.remove_channel(channel);
+        }
+    }
+
+    /// Lets go of a channel: afterwards no group touches its ledger.
+    pub(super) async fn detach(&self, channel: &ChannelId) {
+        if let Some(router) = &self.setup.router {
+            router.remove(channel);
+        }
+        self.destinations.remove(channel);
+        self.ended().values().flatten().for_each(|on_call| on_call.origin.channels.remove(channel));
+        for hosted in self.list() {
+            if let Some(frontend) = &hosted.frontend {
+                frontend.remove_channel(channel);
+            }
+            hosted.leave(channel).await;
+        }
+    }
+
+    fn directory(&self, group: &OrderingGroup, joined: JoinedChannels) -> Arc<Directory> {
+        let in_force = move || joined.list().values().map(|channel| channel.served.config()).collect();
+        Arc::new(Directory::following(group, self.setup.addresses.clone(), in_force))
+    }
+
+    async fn start(&self, origin: Origin) -> anyhow::Result<Arc<HostedGroup>> {
+        let Origin { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
+            origin.clone();
+        let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
+        let is_successor = ordering.moves() > 0;
+        if view.f() == 0 {
+            tracing::warn!(replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
+        }
+        if let Some(misfit) = ordering.misfit() {
+            tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
+        }
+        kept_settings::keep(&setup.dir, &ordering)?;
+        let vote_key = Arc::new(VoteKey::derive(&pinned));
+        let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
+        keyring.levels().hear(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
+        keyring.levels().hear_release(me, Some(Notice::among_members(&setup.limits)));
+        let (mesh, events) = Mesh::start(MeshSetup {
+            group: id,
+            terms: ordering.terms(),
+            me,
+            identity: setup.mesh_identity.clone(),
+            binding: VoteBinding::sign(id, me, &vote_key, &pinned),
+            peers: view.replicas().filter(|replica| *replica != me).collect(),
+            directory: Arc::clone(&directory),
+            keyring: Arc::clone(keyring.vote_keys()),
+            announcements: keyring.clone(),
+            limits: MeshLimits::default(),
+        })?;
+        let (dir, journal_dir) = self.folders(id);
+        let (mut left_overs, queue) = resubmission::left_overs();
+        left_overs.settled = settled;
+        let kept = DirDisk::open(dir.join(LEFT_OVER)).context("cannot use the folder of what channels left over")?;
+        let kept = Arc::new(resubmission::Kept::open(Arc::new(kept), resubmission::KEPT_AFTER)?);
+        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&kept)));
+        setup.mesh_door.open(&mesh);
+        let group = group::start(GroupSetup {
+            me,
+            group: Arc::new(ordering.clone()),
+            limits: limits_of(&setup.limits, ordering.settings()),
+            journal_dir,
+            dir,
+            durability: setup.durability,
+            verification: setup.verification,
+            channels,
+            keyring,
+            members: Arc::clone(&directory),
+            vote_key,
+            identity: Arc::clone(&setup.identity),
+            mesh: (mesh.clone(), events),
+            sources: BlockSource::of_group(&ordering, me, &setup.mesh_identity, &directory),
+            verify: setup.verify.clone(),
+            hear: setup.hear.clone(),
+            sign: setup.sign.clone(),
+            left_overs: left_overs.clone(),
+            faults: setup.faults.clone(),
+        });
+        let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
+        let settings = ordering.settings();
+        tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
+        // What a channel leaves over in its old group is passed on by a frontend of the new one.
+        let frontend = if self.collects() || is_successor {
+            let host = Arc::clone(&group.sessions);
+            let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
+            Some(started.inspect_err(|_| self.undo_start(&mesh)).context("embedded frontend")?)
+        } else {
+            None
+        };
+        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, left_over: kept });
+        self.ended().remove(&id);
+        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, left_overs });
+        Ok(hosted)
+    }
+
+    /// The folder of a group, and that of its journal.
+    fn folders(&self, group: GroupId) -> (PathBuf, PathBuf) {
+        let name = hex::encode(group.0);
+        let dir = self.setup.dir.join(&name);
+        let journal = self.setup.journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
+        (dir, journal)
+    }
+
+    fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<OnCall>>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Running>> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl HostedGroup {
+    /// Its id.
+    #[must_use]
+    pub fn id(&self) -> GroupId {
+        self.group.sessions.view.group()
+    }
+
+    /// Does it order no channel of this node, because all have moved or were removed?
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
+    }
+
+    /// The members to which links stand in both directions, and this one.
+    #[must_use]
+    pub fn reached(&self) -> Voters {
+        let mut reached = Voters::default();
+        reached.insert(self.me);
+        for peer in self.mesh.counters().iter().filter(|peer| peer.is_linked()) {
+            reached.insert(ReplicaId(peer.replica));
+        }
+        reached
+    }
+
+    /// Are they a quorum?
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
+        self.group.sessions.view.is_quorum(self.reached())
+    }
+
+    async fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
+        let (done, joined) = oneshot::channel();
+        let join = Control::Join { id: id.clone(), channel: Arc::clone(channel), done };
+        self.group.replica.control.send(join).await.map_err(|_| Fault::Ended("effects"))?;
+        joined.await.unwrap_or(Err(Fault::Ended("effects")))
+    }
+
+    /// A group whose tasks have ended touches nothing any more.
+    async fn leave(&self, id: &ChannelId) {
+        let (done, left) = oneshot::channel();
+        if self.group.replica.control.send(Control::Leave { id: id.clone(), done }).await.is_ok() {
+            drop(left.await);
+        }
+    }
+}
+
+/// The limits of a group: what its members share is the same for all of them.
+fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
+    Limits { instances_open_max: settings.window(), tentative: settings.is_tentative(), ..limits.clone() }
+}
+
+/// The folder, within that of a group, of what channels have left over and nobody takes yet.
+const LEFT_OVER: &str = "left-over";
+
+fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {
+    let key = |consenter: &fabric_channel::Consenter| match &consenter.identity {
+        Some(identity) => identity.certificate.public_key().clone(),
+        None => consenter.server_tls_cert.public_key().clone(),
+    };
+    let pins = ordering.consenters().iter().map(key).collect();
+    let authorities = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id())).cloned();
+    NodeKeyring::new(ordering.id(), pins, authorities.collect())
+}

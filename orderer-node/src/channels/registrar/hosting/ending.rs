@@ -1,0 +1,144 @@
+//! How a group is stopped while the node goes on, and started again. When, is told in `registrar/rest.rs`.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use block_store::group::OrderingGroup;
+use fabric_channel::ChannelConfig;
+use mod_smart::{GroupId, InstanceId};
+use replica_host::disk::DirDisk;
+use replica_host::mesh::MeshHandle;
+use replica_host::net::directory::Directory;
+use replica_host::replica::CHECKPOINTS;
+use tokio::time::Instant;
+
+use super::{HostedGroup, Hosting, LEFT_OVER, Membership, Running};
+use crate::execution::group::FRONTENDS;
+use crate::execution::joined::JoinedChannels;
+
+/// What a group is started with, besides its folder.
+#[derive(Clone, Debug)]
+pub(super) struct Origin {
+    /// The configuration of one of its channels.
+    pub(super) config: ChannelConfig,
+    pub(super) group: OrderingGroup,
+    pub(super) membership: Membership,
+    pub(super) channels: JoinedChannels,
+    /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
+    pub(super) directory: Arc<Directory>,
+    /// What was left over up to this instance has been passed on.
+    pub(super) settled: InstanceId,
+}
+
+/// A group that has ended, and is started for those who ask.
+#[derive(Debug)]
+pub(super) struct OnCall {
+    pub(super) origin: Origin,
+    /// It is closed, and still knows the members when they dial.
+    mesh: MeshHandle,
+    since: Instant,
+}
+
+impl Hosting {
+    /// The groups that have ended since the node started, in the order of their ids.
+    #[must_use]
+    pub fn list_ended(&self) -> Vec<GroupId> {
+        self.ended().keys().copied().collect()
+    }
+
+    /// A frontend or a reader of blocks asks for this group.
+    pub(crate) fn ask_for(&self, group: GroupId) {
+        if let Some(Some(on_call)) = self.ended().get(&group) {
+            on_call.mesh.knock();
+        }
+    }
+
+    /// Is anything that channels have left over in this group not passed on yet?
+    pub(in crate::channels::registrar) fn has_left_overs(&self, hosted: &HostedGroup) -> bool {
+        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.left_overs.is_under_way());
+        is_under_way || !hosted.left_over.waiting().is_empty()
+    }
+
+    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing left to do for the
+    /// instances up to `settled`.
+    pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
+        let Some(Running { hosted, origin, left_overs }) = self.groups().remove(&group) else { return };
+        let (origin, standing) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
+        origin.channels.list().values().for_each(|channel| channel.opening.store(None));
+        let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
+        self.ended().insert(group, on_call);
+        if !is_on_call {
+            self.setup.mesh_door.close(group);
+        }
+        if let Some(frontend) = &hosted.frontend {
+            frontend.stop().await;
+        }
+        hosted.mesh.close();
+        drop((hosted, left_overs));
+        match tokio::time::timeout(ENDED_WITHIN, self.unlocked(group)).await {
+            Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
+            Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
+        }
+        // Something may have come at the last moment.
+        let last = *standing.borrow();
+        if last.pending_requests > 0 || last.delivered > settled {
+            self.start_again(group).await;
+        }
+    }
+
+    /// Starts the groups that were asked for since the last call, unless they have ended less than this time ago.
+    pub(in crate::channels::registrar) async fn start_wanted(&self, deaf_for: Duration) {
+        let wanted = |on_call: &mut OnCall| {
+            (on_call.mesh.take_knock() && on_call.since.elapsed() >= deaf_for).then(|| {
+                on_call.since = Instant::now();
+                on_call.mesh.group()
+            })
+        };
+        let wanted: Vec<GroupId> = self.ended().values_mut().flatten().filter_map(wanted).collect();
+        for group in wanted {
+            self.start_again(group).await;
+        }
+    }
+
+    /// What a group that has ended would be started with.
+    pub(super) fn on_call(&self, group: GroupId) -> Option<Origin> {
+        // Without its folder it would be born again.
+        Some(self.ended().get(&group)?.as_ref()?.origin.clone()).filter(|_| self.has_worked(group))
+    }
+
+    /// Ends what a start that failed has begun. A group that was on call stays so.
+    pub(super) fn undo_start(&self, mesh: &MeshHandle) {
+        mesh.close();
+        match self.ended().get(&mesh.group()) {
+            Some(Some(on_call)) => self.setup.mesh_door.open(&on_call.mesh),
+            _ => self.setup.mesh_door.close(mesh.group()),
+        }
+    }
+
+    async fn start_again(&self, group: GroupId) {
+        let Some(origin) = self.on_call(group) else { return };
+        tracing::info!(%group, "somebody asks for an ordering group that has ended: it starts again");
+        if let Err(error) = self.start(origin).await {
+            tracing::error!(%group, error = format!("{error:#}"), "an ordering group that has ended cannot start again");
+        }
+    }
+
+    async fn unlocked(&self, group: GroupId) {
+        let is_locked = |folder: &PathBuf| {
+            folder.exists() && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
+        };
+        let (dir, journal) = self.folders(group);
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(LEFT_OVER)] {
+            while is_locked(&folder) {
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
+        }
+    }
+}
+
+/// Longer than a request waits for its configuration, or a left-over for its new group.
+const ENDED_WITHIN: Duration = Duration::from_secs(30);
+
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);

@@ -1,0 +1,38 @@
+//! What is said of a channel to its administrator (contract, section 5).
+
+use block_store::ledger::Ledger;
+use fabric_proto::ChannelId;
+
+use super::Entry;
+use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
+
+impl Entry {
+    /// Why the channel is of no use here.
+    pub(super) fn failure(&self) -> Option<&str> {
+        match self {
+            Self::Failed { why, .. } => Some(why),
+            _ => None,
+        }
+    }
+
+    /// `collects`: does this node serve clients, and collect the certificates without which they get no block? Where it does not, a block that was
+    /// ordered is all there is.
+    pub(super) fn info(&self, id: &ChannelId, collects: bool) -> ChannelInfo {
+        let height = |ledger: &Ledger| if collects { ledger.certified_height() } else { ledger.height() };
+        let (relation, status, height) = match self {
+            Self::Consenter { channel, .. } => {
+                (ConsensusRelation::Consenter, ChannelStatus::Active, height(&channel.ledger))
+            }
+            Self::Follower { following, .. } => {
+                let height = height(&following.ledger);
+                let is_onboarding = height <= following.join_number;
+                let status = if is_onboarding { ChannelStatus::Onboarding } else { ChannelStatus::Active };
+                (following.relation, status, height)
+            }
+            Self::Changing { relation, height } => (*relation, ChannelStatus::Onboarding, *height),
+            Self::Failed { relation, height, .. } => (*relation, ChannelStatus::Failed, *height),
+            Self::Removing => (ConsensusRelation::Other, ChannelStatus::Inactive, 0),
+        };
+        ChannelInfo { id: id.clone(), relation, status, height }
+    }
+}

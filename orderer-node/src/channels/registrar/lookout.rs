@@ -1,0 +1,199 @@
+//! A node that comes back when its channel has moved, and nobody of the old group is there any more: its folders were deleted, or this node was
+//! restored from a backup of long ago.
+//!
+//! Where the group has no quorum for a while, or does not get on with the channel, this node asks the channel's orderers for the config blocks behind
+//! what it has. It believes no orderer: each of these blocks has to be signed as the configuration before it demands, and the one that names other
+//! consenters has to follow from the newest block here, header by header. Then it is the last that the group has ordered; nothing is left to do there,
+//! and the channel is followed to where it is ordered now.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
+use fabric_proto::ChannelId;
+use fabric_proto::common::{Block, BlockHeader};
+use fabric_proto::metadata::last_config_index;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use mod_smart::GroupId;
+use tokio::time::timeout;
+
+use super::hosting::{Arrival, HostedGroup};
+use super::join_block::JoinBlock;
+use super::sources::{asker, sources};
+use super::takeover::is_asking;
+use super::{Entry, Inner, belief};
+use crate::channels::participation::ConsensusRelation;
+use crate::channels::verified_chain::VerifiedChain;
+use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
+use crate::execution::joined::JoinedChannel;
+
+/// Looks out for as long as the group orders the channel here.
+pub(super) async fn look_out(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
+    let (mut missed, mut due) = (0, MISSED_MIN);
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let Some(inner) = inner.upgrade() else { return };
+        // Before it is attached the group is being started. Too few of its members may still have the channel to certify its last block; and a group
+        // of nothing but members who came late knows of none.
+        let is_at_work =
+            |hosted: &HostedGroup| hosted.has_quorum() && *channel.open.borrow() && channel.moved.borrow().is_none();
+        if inner.hosting.find(group).is_none_or(|hosted| is_at_work(&hosted)) {
+            (missed, due) = (0, MISSED_MIN);
+            continue;
+        }
+        missed += 1;
+        if missed < due {
+            continue;
+        }
+        (missed, due) = (0, (due * 2).min(MISSED_MAX));
+        match inner.has_ended(&id, &channel, group).await {
+            Ok(false) => {}
+            Ok(true) => {
+                // Beside this task, which ends when its entry is replaced.
+                tokio::spawn(async move { inner.follow_instead(&id, &channel, group).await });
+                return;
+            }
+            Err(error) => {
+                tracing::warn!(channel = %id, error = format!("{error:#}"), "cannot look where the channel is ordered")
+            }
+        }
+    }
+}
+
+impl Inner {
+    /// Does any orderer prove that the channel has other consenters now? Then that is noted.
+    async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
+        // Whoever takes a chain over gets later blocks from its group, if that is there.
+        if is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum()) {
+            return Ok(false);
+        }
+        let (ledger, collects) = (Arc::clone(&channel.ledger), self.hosting.collects());
+        let reading = tokio::task::spawn_blocking(move || {
+            let next = if collects { ledger.certified_height() } else { ledger.height() };
+            VerifiedChain::below(&ledger, next.max(1))
+        });
+        let known = reading.await.context("reading the ledger")??;
+        let config = known.config().context("the ledger is empty")?;
+        let asker = asker(config, &self.keys, self.tls.as_ref());
+        let sources = sources(config, self.tls.as_ref());
+        let mut asked: FuturesUnordered<_> =
+            sources.iter().map(|source| moves_behind(source, &asker, &known)).collect();
+        let any = async {
+            while let Some(answer) = asked.next().await {
+                match answer {
+                    Ok(true) => return true,
+                    Ok(false) => {}
+                    Err(error) => tracing::debug!(error = format!("{error:#}"), "asked where a channel is ordered"),
+                }
+            }
+            false
+        };
+        if !timeout(LOOKED_FOR, any).await.unwrap_or(false) {
+            return Ok(false);
+        }
+        self.note_ended(id, &channel.ledger, group)?;
+        Ok(true)
+    }
+
+    /// Leaves a group that has ended.
+    async fn follow_instead(self: &Arc<Self>, id: &ChannelId, left: &Arc<JoinedChannel>, group: GroupId) {
+        let _change = self.change.lock().await;
+        let is_same =
+            matches!(self.entries().get(id), Some(Entry::Consenter { channel, .. }) if Arc::ptr_eq(channel, left));
+        if !is_same {
+            return;
+        }
+        tracing::info!(channel = %id, %group, height = left.ledger.height(),
+            "the channel has moved to other consenters, and nobody of its old group is there: its blocks are fetched from those who have them");
+        if let Err(error) = self.leave_ended_group(id, left).await {
+            tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be followed to its new consenters");
+            self.fail(
+                id,
+                ConsensusRelation::Follower,
+                format!("it cannot be followed to its new consenters: {error:#}"),
+            );
+        }
+    }
+
+    async fn leave_ended_group(self: &Arc<Self>, id: &ChannelId, left: &Arc<JoinedChannel>) -> anyhow::Result<()> {
+        let join = JoinBlock::decode(self.store.read(id)?).map_err(anyhow::Error::msg)?;
+        let changing = Entry::Changing { relation: ConsensusRelation::Follower, height: left.ledger.height() };
+        let entry = self.entries().insert(id.clone(), changing);
+        self.leave(id, entry).await;
+        self.end_asking(id)?;
+        let prepared = self.prepare(join, 0, Arc::clone(&left.ledger))?;
+        self.go_on(prepared, Arrival::Here, None).await
+    }
+}
+
+/// Does this orderer have a config block behind what is known that names other consenters?
+async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &VerifiedChain) -> anyhow::Result<bool> {
+    let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
+    let connection = timeout(ANSWERED_WITHIN, source.connect()).await??;
+    let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
+    let mut blocks = timeout(ANSWERED_WITHIN, DeliverClient::open(&connection, asker, newest)).await??;
+    let mut numbers: Vec<u64> = Vec::new();
+    let mut at = last_config_index(&the_one(&mut blocks).await?)?;
+    while at >= next {
+        anyhow::ensure!(numbers.last().is_none_or(|later| at < *later), "config blocks in no order");
+        numbers.push(at);
+        let Some(before) = at.checked_sub(1) else { break };
+        blocks.seek(Seek::range(before, before).with_content(Content::HeadersWithSignatures)).await?;
+        at = last_config_index(&the_one(&mut blocks).await?)?;
+    }
+    let mut config = known_config.clone();
+    for number in numbers.into_iter().rev() {
+        // Where one liar can sign for all, nothing is proved.
+        if belief::flaw(&config).is_some() {
+            return Ok(false);
+        }
+        blocks.seek(Seek::range(number, number)).await?;
+        let block = the_one(&mut blocks).await?;
+        BlockVerifier::new(&config).verify_block(&block, number, None)?;
+        let later = ChannelConfig::from_block(&block)?;
+        anyhow::ensure!(later.channel_id() == known_config.channel_id(), "block {number} configures another channel");
+        if !consenter_set::is_same(&config, &later) {
+            // A channel of the same name may have had the same consenters before.
+            follows(&mut blocks, known, &block.header.unwrap_or_default()).await?;
+            return Ok(true);
+        }
+        config = later;
+    }
+    Ok(false)
+}
+
+/// Is this the header of a block that follows what is known?
+async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &BlockHeader) -> anyhow::Result<()> {
+    let (mut previous, mut next) = (known.previous_hash(), known.next());
+    blocks.seek(Seek::range(next, last.number).with_content(Content::HeadersWithSignatures)).await?;
+    while let Some(block) = timeout(ANSWERED_WITHIN, blocks.next()).await?? {
+        let header = block.header.context("a block without a header")?;
+        let is_linked = previous.is_none_or(|hash| header.previous_hash == hash[..]);
+        anyhow::ensure!(header.number == next && is_linked, "block {next} does not follow the chain that is here");
+        (previous, next) = (Some(header.hash()), next + 1);
+    }
+    anyhow::ensure!(next == last.number + 1 && previous == Some(last.hash()), "the config block does not follow");
+    Ok(())
+}
+
+/// The block of a range of one.
+async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
+    let block = timeout(ANSWERED_WITHIN, blocks.next()).await??.context("no block")?;
+    anyhow::ensure!(timeout(ANSWERED_WITHIN, blocks.next()).await??.is_none(), "more than was asked for");
+    Ok(block)
+}
+
+/// How often a node looks whether it has a quorum.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// How often in a row it must have none before others are asked: at first, and after many questions in vain.
+const MISSED_MIN: u32 = 5;
+const MISSED_MAX: u32 = 300;
+
+/// How long an orderer may take for a block.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// How long all of them may take together.
+const LOOKED_FOR: Duration = Duration::from_secs(600);

@@ -1,0 +1,301 @@
+//! Which channels this node's administrator has joined, on disk: the join block of each, and marks of removals that have
+//! begun. What is answered has been written before.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use replica_host::disk::{DirDisk, Disk, DiskError};
+
+/// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until nothing
+/// of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own orderer, and `<channel>.left` which groups
+/// the channel has left.
+#[derive(Debug)]
+pub(super) struct JoinStore(Arc<dyn Disk>, Mutex<()>);
+
+/// What the folder held when the node started.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Kept {
+    /// Channels with their join blocks.
+    pub(super) joined: Vec<(ChannelId, Bytes)>,
+    /// Channels whose removal has to be finished.
+    pub(super) removing: Vec<ChannelId>,
+}
+
+/// What became of the chain of a channel that Fabric's own orderer left here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mark {
+    /// Its blocks up to this one are in the ledger, and the group is asked to go on after it.
+    Asking(u64),
+    /// The group has gone on; up to this block others had ordered it.
+    Open(u64),
+    /// The channel was removed since then. Its old files are not looked at again.
+    Spent,
+}
+
+impl JoinStore {
+    pub(super) fn open(dir: &Path) -> Result<(Self, Kept), DiskError> {
+        Self::over(Arc::new(DirDisk::open(dir)?))
+    }
+
+    fn over(disk: Arc<dyn Disk>) -> Result<(Self, Kept), DiskError> {
+        let mut kept = Kept::default();
+        for name in disk.list()? {
+            match parse(&name) {
+                Some((channel, State::Joined)) => kept.joined.push((channel, read(&*disk, &name)?)),
+                Some((channel, State::Removing)) => kept.removing.push(channel),
+                Some((_, State::Marked | State::Left)) => {}
+                None if name == NEW => disk.remove(NEW)?,
+                None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
+            }
+        }
+        Ok((Self(disk, Mutex::default()), kept))
+    }
+
+    /// Keeps the join block of a channel. Durable when this returns.
+    pub(super) fn keep(&self, channel: &ChannelId, block: &[u8]) -> Result<(), DiskError> {
+        self.write(&file_name(channel, State::Joined), block)
+    }
+
+    /// Notes what became of a chain that was found here. Durable when this returns.
+    pub(super) fn mark(&self, channel: &ChannelId, mark: Mark) -> Result<(), DiskError> {
+        self.write(&file_name(channel, State::Marked), mark.to_string().as_bytes())
+    }
+
+    /// Notes which groups a channel has left, each in words of its own. Durable when this returns.
+    pub(super) fn note_left(&self, channel: &ChannelId, groups: &BTreeSet<String>) -> Result<(), DiskError> {
+        let lines: String = groups.iter().flat_map(|group| [group, "\n"]).collect();
+        self.write(&file_name(channel, State::Left), lines.as_bytes())
+    }
+
+    /// Which groups a channel has left.
+    pub(super) fn left(&self, channel: &ChannelId) -> Result<BTreeSet<String>, DiskError> {
+        let noted = self.read_if_any(&file_name(channel, State::Left))?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&noted).lines().map(str::to_owned).collect())
+    }
+
+    fn read_if_any(&self, name: &str) -> Result<Option<Bytes>, DiskError> {
+        match read(&*self.0, name) {
+            Err(error) if error.source.kind() == ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// What became of the chain that was found here, if one was.
+    pub(super) fn marked(&self, channel: &ChannelId) -> Result<Option<Mark>, DiskError> {
+        let Some(bytes) = self.read_if_any(&file_name(channel, State::Marked))? else { return Ok(None) };
+        // It is written whole or not at all; what somebody else put there keeps the chain from being taken twice.
+        Ok(Some(std::str::from_utf8(&bytes).ok().and_then(Mark::parse).unwrap_or(Mark::Spent)))
+    }
+
+    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        // Channels are taken up side by side, and all files are new under one name first.
+        let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.replace(name, NEW, bytes)
+    }
+
+    /// The join block of a channel.
+    pub(super) fn read(&self, channel: &ChannelId) -> Result<Bytes, DiskError> {
+        read(&*self.0, &file_name(channel, State::Joined))
+    }
+
+    /// Notes that a channel is being removed: after a crash nothing goes on with it but the removal.
+    pub(super) fn begin_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
+        self.0.rename(&file_name(channel, State::Joined), &file_name(channel, State::Removing))?;
+        self.0.sync_names()
+    }
+
+    /// Forgets that a channel was joined, and nothing else.
+    pub(super) fn forget(&self, channel: &ChannelId) -> Result<(), DiskError> {
+        self.0.remove(&file_name(channel, State::Joined))?;
+        self.0.sync_names()
+    }
+
+    /// Forgets a channel of which nothing is left.
+    pub(super) fn end_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
+        self.0.remove(&file_name(channel, State::Removing))?;
+        self.0.sync_names()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Joined,
+    Removing,
+    Marked,
+    Left,
+}
+
+impl Mark {
+    fn parse(text: &str) -> Option<Self> {
+        match text.split_once(' ') {
+            Some((ASKING, number)) => Some(Self::Asking(number.parse().ok()?)),
+            Some((OPEN, number)) => Some(Self::Open(number.parse().ok()?)),
+            _ => (text == SPENT).then_some(Self::Spent),
+        }
+    }
+}
+
+impl std::fmt::Display for Mark {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Asking(number) => write!(f, "{ASKING} {number}"),
+            Self::Open(number) => write!(f, "{OPEN} {number}"),
+            Self::Spent => f.write_str(SPENT),
+        }
+    }
+}
+
+/// Names of files end at 255 bytes, those of channels at 249: the longest have shorter endings.
+fn file_name(channel: &ChannelId, state: State) -> String {
+    let (usual, short) = match state {
+        State::Joined => (JOINED, JOINED),
+        State::Removing => (REMOVING, REMOVING_SHORT),
+        State::Marked => (MARKED, MARKED_SHORT),
+        State::Left => (LEFT, LEFT),
+    };
+    let is_long = channel.as_str().len() + usual.len() > FILE_NAME_BYTES_MAX;
+    format!("{channel}{}", if is_long { short } else { usual })
+}
+
+fn parse(name: &str) -> Option<(ChannelId, State)> {
+    let states = [
+        (JOINED, State::Joined),
+        (REMOVING, State::Removing),
+        (REMOVING_SHORT, State::Removing),
+        (MARKED, State::Marked),
+        (MARKED_SHORT, State::Marked),
+        (LEFT, State::Left),
+    ];
+    let (channel, state) = states.iter().find_map(|(suffix, state)| Some((name.strip_suffix(suffix)?, *state)))?;
+    Some((ChannelId::new(channel).ok()?, state))
+}
+
+fn read(disk: &dyn Disk, name: &str) -> Result<Bytes, DiskError> {
+    let file = disk.open(name)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
+    file.read_at(0, &mut bytes)?;
+    Ok(bytes.into())
+}
+
+// No channel name holds a capital letter, so no channel has a file of this name.
+const NEW: &str = "NEW";
+const JOINED: &str = ".block";
+const REMOVING: &str = ".removing";
+const MARKED: &str = ".taken-over";
+const LEFT: &str = ".left";
+const REMOVING_SHORT: &str = ".gone";
+const MARKED_SHORT: &str = ".taken";
+const FILE_NAME_BYTES_MAX: usize = 255;
+
+const ASKING: &str = "asking";
+const OPEN: &str = "open";
+const SPENT: &str = "removed";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use replica_host::disk::MemDisk;
+
+    use super::*;
+
+    fn id(name: &str) -> ChannelId {
+        ChannelId::new(name).unwrap()
+    }
+
+    fn reopen(disk: &MemDisk) -> Kept {
+        JoinStore::over(Arc::new(disk.clone())).unwrap().1
+    }
+
+    #[test]
+    fn what_was_kept_is_there_after_a_loss_of_power_and_a_removal_goes_on_where_it_stopped() {
+        let disk = MemDisk::default();
+        let (store, kept) = JoinStore::over(Arc::new(disk.clone())).unwrap();
+        assert_eq!(kept, Kept::default());
+        store.keep(&id("ch"), b"one").unwrap();
+        store.keep(&id("a.removing"), b"two").unwrap();
+        let joined = vec![(id("a.removing"), Bytes::from_static(b"two")), (id("ch"), Bytes::from_static(b"one"))];
+        assert_eq!(reopen(&disk), Kept { joined: joined.clone(), removing: Vec::new() });
+        store.begin_removal(&id("ch")).unwrap();
+        assert_eq!(reopen(&disk), Kept { joined: joined[..1].to_vec(), removing: vec![id("ch")] });
+        store.end_removal(&id("ch")).unwrap();
+        assert_eq!(reopen(&disk), Kept { joined: joined[..1].to_vec(), removing: Vec::new() });
+        store.forget(&id("a.removing")).unwrap();
+        assert_eq!(reopen(&disk), Kept::default());
+    }
+
+    #[test]
+    fn what_became_of_a_chain_that_was_found_outlives_the_channel() {
+        let disk = MemDisk::default();
+        let (store, _) = JoinStore::over(Arc::new(disk.clone())).unwrap();
+        assert_eq!(store.marked(&id("ch")).unwrap(), None);
+        for mark in [Mark::Asking(0), Mark::Asking(u64::MAX), Mark::Open(7), Mark::Spent] {
+            store.mark(&id("ch"), mark).unwrap();
+            assert_eq!(store.marked(&id("ch")).unwrap(), Some(mark));
+        }
+        store.keep(&id("ch"), b"one").unwrap();
+        store.begin_removal(&id("ch")).unwrap();
+        store.end_removal(&id("ch")).unwrap();
+        assert_eq!(reopen(&disk), Kept::default());
+        assert_eq!(store.marked(&id("ch")).unwrap(), Some(Mark::Spent));
+        assert_eq!(store.marked(&id("h")).unwrap(), None);
+    }
+
+    #[test]
+    fn what_a_channel_has_left_outlives_it() {
+        let disk = MemDisk::default();
+        let (store, _) = JoinStore::over(Arc::new(disk.clone())).unwrap();
+        assert_eq!(store.left(&id("ch")).unwrap(), BTreeSet::new());
+        let groups = BTreeSet::from(["a 1".to_owned(), "a 2".to_owned()]);
+        store.note_left(&id("ch"), &groups).unwrap();
+        store.keep(&id("ch"), b"one").unwrap();
+        store.begin_removal(&id("ch")).unwrap();
+        store.end_removal(&id("ch")).unwrap();
+        assert_eq!((reopen(&disk), store.left(&id("ch")).unwrap()), (Kept::default(), groups));
+    }
+
+    #[test]
+    fn what_is_noted_of_many_channels_at_once_is_all_there() {
+        let disk = MemDisk::default();
+        let (store, _) = JoinStore::over(Arc::new(disk.clone())).unwrap();
+        let note = |number: u32| BTreeSet::from([format!("group {number}")]);
+        std::thread::scope(|scope| {
+            for number in 0..16 {
+                let store = &store;
+                scope.spawn(move || {
+                    (0..20).for_each(|_| store.note_left(&id(&format!("ch{number}")), &note(number)).unwrap())
+                });
+            }
+        });
+        (0..16).for_each(|number| assert_eq!(store.left(&id(&format!("ch{number}"))).unwrap(), note(number)));
+    }
+
+    #[test]
+    fn the_longest_name_of_a_channel_fits_a_file_system() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, _) = JoinStore::open(folder.path()).unwrap();
+        let longest = id(&"a".repeat(ChannelId::BYTES_MAX));
+        store.keep(&longest, b"one").unwrap();
+        store.mark(&longest, Mark::Open(7)).unwrap();
+        store.note_left(&longest, &BTreeSet::new()).unwrap();
+        assert_eq!(store.marked(&longest).unwrap(), Some(Mark::Open(7)));
+        store.begin_removal(&longest).unwrap();
+        drop(store);
+        let (store, kept) = JoinStore::open(folder.path()).unwrap();
+        assert_eq!(kept, Kept { joined: Vec::new(), removing: vec![longest.clone()] });
+        store.end_removal(&longest).unwrap();
+        drop(store);
+        assert_eq!(JoinStore::open(folder.path()).unwrap().1, Kept::default());
+    }
+
+    #[test]
+    fn a_join_block_that_was_not_written_to_its_end_was_never_joined() {
+        let disk = MemDisk::default();
+        disk.create(NEW).unwrap().write_at(0, b"half").unwrap();
+        assert_eq!(reopen(&disk), Kept::default());
+        assert!(disk.list().unwrap().is_empty());
+    }
+}

@@ -1,0 +1,311 @@
+//! A channel moves to the group of other consenters (protocol.md, Succession).
+//!
+//! ```text
+//! the old group orders the config block -> its certificate is complete here -> the new group is started or joined
+//!    (envelopes are held from here ........................................ until enough of its members are in reach)
+//! ```
+//! The old group works on without the channel: what was acknowledged in it is ordered, and passed on to the new group
+//! ([`crate::execution::resubmission`]). A member that comes late finds its last blocks there. A node that is no consenter any more follows.
+
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwapOption;
+use block_store::consenter_history::Era;
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, Tip};
+use blockcutter::Command;
+use blockcutter::config_block::without_signatures;
+use blockcutter::limits::{CONFIG_BLOCK_BYTES_MAX, ORDERED_DIGESTS_MAX};
+use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::last_config_index;
+use frontend_shim::channels::{Channel, ChannelState};
+use mod_smart::GroupId;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::hosting::{Arrival, Joining};
+use super::join_block::{JoinBlock, signature_style};
+use super::takeover::{ask_to_go_on, is_asking, is_taken_over};
+use super::{Entry, Inner, Ready, belief, lookout};
+use crate::channels::participation::ConsensusRelation;
+use crate::execution::joined::JoinedChannel;
+use crate::sessions::NewestConfig;
+
+impl Inner {
+    /// Enters a channel that this node orders, and what its group has to know of it.
+    pub(super) fn enter_consenter(
+        self: &Arc<Self>,
+        ready: Ready,
+        arrival: Arrival,
+    ) -> anyhow::Result<(Joining, Arc<JoinedChannel>)> {
+        let Ready { era, group, membership, ledger, served, .. } = ready;
+        let (config, id) = (era.config.clone(), era.config.channel_id().clone());
+        let mark = self.store.marked(&id)?;
+        let is_taken_over = is_taken_over(mark, &ledger, era.founded_at.number);
+        let opening = if is_taken_over { None } else { opening(&id, &ledger, &era)? };
+        let opening = ArcSwapOption::new(opening.map(Arc::new));
+        if let Some(flaw) = belief::flaw(&config) {
+            tracing::warn!(channel = %id, "{flaw}");
+        }
+        let served = match served {
+            Some(served) => {
+                // A member that learnt of the move from a tombstone has not been told its configuration.
+                served.install_config(Arc::new(config.clone()));
+                served
+            }
+            None => self.channels.add(config.clone(), Arc::clone(&ledger))?,
+        };
+        let style = signature_style(&config, &group, membership.me);
+        let (open, moved, is_refused) =
+            (watch::Sender::new(false), watch::Sender::new(None), watch::Sender::new(false));
+        let (opened_at, newest) = (era.founded_at, NewestConfig::default());
+        let channel =
+            JoinedChannel { ledger, served, style, opened_at, is_taken_over, opening, open, moved, is_refused, newest };
+        let (channel, inner, group_id) = (Arc::new(channel), Arc::downgrade(self), group.id());
+        let moving = wait_for_move(inner.clone(), self.hosting.collects(), id.clone(), Arc::clone(&channel));
+        let refusal = wait_for_refusal(inner.clone(), id.clone(), Arc::clone(&channel));
+        let mut tasks =
+            vec![AbortOnDropHandle::new(tokio::spawn(moving)), AbortOnDropHandle::new(tokio::spawn(refusal))];
+        let looking = lookout::look_out(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
+        tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
+        if !self.hosting.collects() {
+            tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));
+        }
+        if is_taken_over && is_asking(mark) {
+            let asking = ask_to_go_on(inner, id.clone(), group_id, Arc::clone(&channel));
+            tasks.push(AbortOnDropHandle::new(tokio::spawn(asking)));
+        }
+        if group.settings().concern_policies() {
+            let watching = remark_on_policy(group.clone(), Arc::clone(&channel.served));
+            tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
+        }
+        let entry = Entry::Consenter { group: group_id, channel: Arc::clone(&channel), _tasks: tasks };
+        self.entries().insert(id.clone(), entry);
+        let channels = vec![(id, Arc::clone(&channel))];
+        Ok((Joining { config, group, membership, channels, former: Vec::new(), arrival }, channel))
+    }
+
+    /// The groups that have ordered these stretches of a channel before, as far as they have worked here. `channel` is as it is ordered now.
+    pub(super) fn rejoin_former(
+        &self,
+        id: &ChannelId,
+        former: &[Era],
+        channel: Option<&JoinedChannel>,
+    ) -> Vec<Joining> {
+        let next = |at: usize| former.get(at + 1).map(|next| next.founded_at);
+        let rejoin = |(at, era)| self.rejoin_one(id, era, channel.map(|now| (now, next(at).unwrap_or(now.opened_at))));
+        former.iter().enumerate().filter_map(rejoin).collect()
+    }
+
+    /// With the last block that the group has ordered of the channel: it may not know that, if it was born again.
+    fn rejoin_one(&self, id: &ChannelId, era: &Era, channel: Option<(&JoinedChannel, Tip)>) -> Option<Joining> {
+        let group = era.group(self.hosting.settings()).ok().filter(|group| self.hosting.has_worked(group.id()))?;
+        let membership = self.keys.membership(&group)?;
+        let style = signature_style(&era.config, &group, membership.me);
+        let former = channel.map(|(now, last)| JoinedChannel {
+            ledger: Arc::clone(&now.ledger),
+            served: Arc::clone(&now.served),
+            style,
+            opened_at: era.founded_at,
+            is_taken_over: now.is_taken_over,
+            opening: ArcSwapOption::empty(),
+            open: watch::Sender::new(false),
+            moved: watch::Sender::new(Some(last)),
+            is_refused: watch::Sender::new(false),
+            newest: NewestConfig::default(),
+        });
+        let former = former.map(|former| (id.clone(), Arc::new(former))).into_iter().collect();
+        let (config, channels, arrival) = (era.config.clone(), Vec::new(), Arrival::Here);
+        Some(Joining { config, group, membership, channels, former, arrival })
+    }
+
+    /// Brings a channel back to the groups that have ordered it before: members who come late find its old blocks there, with our signatures.
+    pub(super) async fn rejoin_all_former(&self, id: &ChannelId, former: &[Era], channel: &JoinedChannel) {
+        for joining in self.rejoin_former(id, former, Some(channel)) {
+            let group = joining.group.id();
+            if let Err(error) = self.hosting.attach(joining).await {
+                tracing::warn!(channel = %id, %group, error = format!("{error:#}"), "a group that has ordered the channel before does not take it back");
+            }
+        }
+    }
+
+    /// The last block of the old group is stored and certified here: goes on in the new one, or follows.
+    async fn succeed(self: &Arc<Self>, id: &ChannelId, left: &Arc<JoinedChannel>) {
+        let _change = self.change.lock().await;
+        let group = match self.entries().get(id) {
+            Some(Entry::Consenter { group, channel, .. }) if Arc::ptr_eq(channel, left) => *group,
+            _ => return,
+        };
+        if let Err(error) = self.take_to_successor(id, left, group).await {
+            tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be taken to its new ordering group");
+            let why = format!("it cannot be taken to its new ordering group: {error:#}");
+            self.fail(id, ConsensusRelation::Consenter, why);
+            self.hosting.detach(id).await;
+        }
+    }
+
+    async fn take_to_successor(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        left: &Arc<JoinedChannel>,
+        group: GroupId,
+    ) -> anyhow::Result<()> {
+        self.hosting.let_move(group, id);
+        left.served.level().on_moved();
+        let join = self.store.read(id)?;
+        let join = JoinBlock::decode(join).map_err(anyhow::Error::msg)?;
+        let prepared = self.prepare(join, 0, Arc::clone(&left.ledger))?;
+        let relation = match &prepared {
+            super::Prepared::Consenter(_) => ConsensusRelation::Consenter,
+            super::Prepared::Follower(..) => ConsensusRelation::Follower,
+        };
+        tracing::info!(channel = %id, ?relation, height = left.ledger.height(), "the channel has new consenters");
+        let changing = Entry::Changing { relation, height: left.ledger.height() };
+        self.entries().insert(id.clone(), changing);
+        if relation == ConsensusRelation::Follower {
+            self.channels.remove(id);
+            self.hosting.detach(id).await;
+        }
+        self.go_on(prepared, Arrival::Moving, Some(Arc::clone(&left.served))).await
+    }
+}
+
+impl Joining {
+    /// Lets the channels of another one come along.
+    pub(super) fn add(&mut self, other: Self) {
+        self.channels.extend(other.channels);
+        self.former.extend(other.former);
+    }
+}
+
+/// Says what operators should know of the channel's policy beside the settings of its group: now, and when it changes.
+async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
+    let (mut sequences, mut said) = (channel.watch_sequence(), Vec::new());
+    loop {
+        sequences.mark_unchanged();
+        let (group, config) = (group.clone(), channel.config());
+        let Ok(remarks) = tokio::task::spawn_blocking(move || group.remarks_on_policy(&config)).await else { return };
+        if remarks != said {
+            for remark in &remarks {
+                tracing::warn!(channel = %channel.id(), "{remark}");
+            }
+            said = remarks;
+        }
+        if sequences.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Where frontends serve clients they find out whether a channel takes envelopes; here its group does.
+async fn open_without_clients(channel: Arc<JoinedChannel>) {
+    let mut open = channel.open.subscribe();
+    if open.wait_for(|is_open| *is_open).await.is_ok() {
+        channel.served.enter_state(ChannelState::Open);
+    }
+}
+
+/// Shows a channel as failed whose group has another chain: an administrator removes it here, and joins the right one.
+async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<JoinedChannel>) {
+    channel.refused().await;
+    let Some(inner) = inner.upgrade() else { return };
+    // Beside this task, which ends when its entry is replaced.
+    tokio::spawn(async move {
+        let _change = inner.change.lock().await;
+        let is_same = matches!(inner.entries().get(&id),
+            Some(Entry::Consenter { channel: now, .. }) if Arc::ptr_eq(now, &channel));
+        if is_same {
+            let why = "its ordering group has another chain of this name: remove it here and join it again";
+            inner.fail(&id, ConsensusRelation::Consenter, why.to_owned());
+            inner.channels.remove(&id);
+            inner.hosting.detach(&id).await;
+        }
+    });
+}
+
+async fn wait_for_move(inner: Weak<Inner>, collects: bool, id: ChannelId, channel: Arc<JoinedChannel>) {
+    let Some(last) = channel.moved().await else { return };
+    if collects {
+        let mut certified = channel.ledger.watch_certified();
+        let is_certified = async { certified.wait_for(|height| *height > last.number).await.is_ok() };
+        tokio::select! {
+            is_certified = is_certified => if !is_certified { return },
+            () = channel.removed() => return,
+        }
+    } else if !channel.is_stored(last.number + 1).await {
+        return;
+    }
+    let Some(inner) = inner.upgrade() else { return };
+    // Beside this task, which ends when its entry is replaced.
+    tokio::spawn(async move {
+        inner.succeed(&id, &channel).await;
+    });
+}
+
+/// How to ask the group of this stretch to open the channel. None if it has made blocks of it. Reads files.
+fn opening(id: &ChannelId, ledger: &Ledger, era: &Era) -> anyhow::Result<Option<Command>> {
+    let Tip { number, .. } = era.founded_at;
+    if era.moves > 0 && ledger.height() > number + 1 {
+        return Ok(None);
+    }
+    if era.moves > 0 {
+        return take_up_at(id, ledger, era.founded_at).map(Some);
+    }
+    let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+    Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
+}
+
+/// How to ask a group to go on with a channel after this block. Reads files.
+pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
+    let Tip { number, header_hash } = tip;
+    let read = |number: u64| -> anyhow::Result<Block> {
+        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+        Ok(Block::decode(stored.encoded())?)
+    };
+    if number == 0 {
+        let genesis = ledger.read(0)?.ok_or_else(|| anyhow::anyhow!("block 0 is not in the ledger"))?;
+        return Ok(Command::OpenChannel { channel: id.clone(), genesis: orderable(genesis.encoded())? });
+    }
+    let block = read(last_config_index(&read(number)?)?)?;
+    let data: Vec<Bytes> = block.entries().to_vec();
+    let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
+    let tip = blockcutter::Tip { number, header_hash };
+    Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
+}
+
+/// No group opens a channel with a larger one.
+fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
+    let bytes = config_block.len();
+    anyhow::ensure!(
+        bytes <= CONFIG_BLOCK_BYTES_MAX,
+        "its config block has {bytes} bytes, more than {CONFIG_BLOCK_BYTES_MAX}"
+    );
+    Ok(config_block)
+}
+
+/// The digests of the envelopes ordered last up to this block, oldest first: what a group begins to remember with. Reads
+/// files.
+fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
+    let mut newest_first = Vec::new();
+    for number in (1..=tip).rev() {
+        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+        let block = Block::decode(stored.encoded())?;
+        newest_first
+            .extend(block.entries().iter().rev().map(|envelope| EnvelopeDigest::from(Sha256::digest(envelope))));
+        if newest_first.len() >= ORDERED_DIGESTS_MAX {
+            break;
+        }
+    }
+    newest_first.truncate(ORDERED_DIGESTS_MAX);
+    let mut ordered = OrderedDigests::default();
+    // A chain of other orderers may hold an envelope twice.
+    for digest in newest_first.into_iter().rev() {
+        ordered.insert(digest);
+    }
+    Ok(ordered.iter().copied().collect())
+}

@@ -1,0 +1,223 @@
+//! A chain that comes from outside, block by block, verified as a peer verifies it: number, link, form, data hash, and a
+//! signature set that satisfies BlockValidation under the configuration in force there. Contract, section 8.
+
+use block_store::ledger::{Ledger, LedgerError};
+use bytes::Bytes;
+use fabric_channel::{BlockVerifier, ChannelConfig};
+use fabric_proto::ChannelId;
+use fabric_proto::block::{data_hash, is_config};
+use fabric_proto::common::{Block, BlockHeader, Metadata};
+use fabric_proto::metadata::{last_config_index, parse_signatures_slot, signatures_slot};
+use prost::Message as _;
+
+/// What the next block has to fit.
+#[derive(Debug)]
+pub(crate) struct VerifiedChain {
+    next: u64,
+    previous_hash: Option<[u8; 32]>,
+    /// None before block 0.
+    rules: Option<Rules>,
+}
+
+#[derive(Debug)]
+struct Rules {
+    config: ChannelConfig,
+    verifier: BlockVerifier,
+}
+
+/// A block that fits.
+#[derive(Debug)]
+pub(crate) struct VerifiedBlock {
+    number: u64,
+    hash: [u8; 32],
+    encoded: Bytes,
+    slot0: Bytes,
+    config: Option<ChannelConfig>,
+}
+
+impl VerifiedChain {
+    /// The chain in a ledger up to this height. Reads files.
+    ///
+    /// # Errors
+    /// The ledger lacks a block below, or it cannot be read.
+    pub(crate) fn below(ledger: &Ledger, next: u64) -> anyhow::Result<Self> {
+        let Some(newest) = next.checked_sub(1) else { return Ok(Self { next, previous_hash: None, rules: None }) };
+        let read = |number: u64| -> anyhow::Result<Block> {
+            let stored = ledger.read(number)?;
+            let stored = stored.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+            Ok(Block::decode(stored.encoded())?)
+        };
+        let block = read(newest)?;
+        let config = ChannelConfig::from_block(&read(last_config_index(&block)?)?)?;
+        let previous_hash = block.header.as_ref().map(BlockHeader::hash);
+        Ok(Self { next, previous_hash, rules: Some(Rules::new(config)) })
+    }
+
+    /// The number of the next block.
+    pub(crate) const fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// The hash of the newest block's header.
+    pub(crate) const fn previous_hash(&self) -> Option<[u8; 32]> {
+        self.previous_hash
+    }
+
+    /// The configuration in force. None before block 0.
+    pub(crate) fn config(&self) -> Option<&ChannelConfig> {
+        self.rules.as_ref().map(|rules| &rules.config)
+    }
+
+    /// Judges the next block. Block 0 carries no signatures: whoever hands it in has to know that it is the right one.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
+        let number = self.next;
+        let hash = match &self.rules {
+            Some(Rules { verifier, .. }) => {
+                let previous = self.previous_hash.as_ref().map(|hash| &hash[..]);
+                verifier.verify_block(block, number, previous).map_err(|why| why.to_string())?;
+                block.header.as_ref().map(BlockHeader::hash).ok_or("it has no header")?
+            }
+            None => check_first(block)?,
+        };
+        let mut block = block.clone();
+        let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
+        if bytes > SIGNATURES_BYTES_MAX {
+            return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
+        }
+        if let Some(rules) = &self.rules {
+            rules.keep_good_signatures(&mut block);
+        }
+        let slot0 = block.metadata.as_ref().and_then(|metadata| metadata.metadata.first()).cloned().unwrap_or_default();
+        let config = if is_config(block.entries()) {
+            let config = ChannelConfig::from_block(&block).map_err(|why| why.to_string())?;
+            if config.channel_id() != channel {
+                return Err(format!("it configures the channel {}", config.channel_id()));
+            }
+            Some(config)
+        } else {
+            None
+        };
+        Ok(VerifiedBlock { number, hash, encoded: block.encode_to_vec().into(), slot0, config })
+    }
+
+    /// Is this the next block of another history: signed as the configuration demands, behind another block than ours?
+    pub(crate) fn is_contradicted_by(&self, block: &Block) -> bool {
+        let (Some(rules), Some(ours), Some(header)) = (&self.rules, self.previous_hash, &block.header) else {
+            return false;
+        };
+        header.previous_hash != ours[..] && rules.verifier.verify_block(block, self.next, None).is_ok()
+    }
+
+    /// Goes on after a block that has been stored.
+    pub(crate) fn advance(&mut self, block: VerifiedBlock) {
+        self.next = block.number + 1;
+        self.previous_hash = Some(block.hash);
+        if let Some(config) = block.config {
+            self.rules = Some(Rules::new(config));
+        }
+    }
+}
+
+impl VerifiedBlock {
+    /// The hash of its header.
+    pub(crate) const fn hash(&self) -> [u8; 32] {
+        self.hash
+    }
+
+    /// What it configures, if it is a config block.
+    pub(crate) const fn config(&self) -> Option<&ChannelConfig> {
+        self.config.as_ref()
+    }
+
+    /// Stores it as a certified block. Writes files.
+    ///
+    /// # Errors
+    /// The ledger's.
+    pub(crate) fn store(&self, ledger: &Ledger) -> Result<(), LedgerError> {
+        ledger.append(self.number, self.encoded.clone())?;
+        ledger.certify(self.number, self.slot0.clone())
+    }
+}
+
+impl Rules {
+    fn new(config: ChannelConfig) -> Self {
+        Self { verifier: BlockVerifier::new(&config), config }
+    }
+
+    fn keep_good_signatures(&self, block: &mut Block) {
+        let (Some(header), Some(metadata)) = (&block.header, &mut block.metadata) else { return };
+        let Ok(slot0) = parse_signatures_slot(metadata) else { return };
+        let Metadata { value, signatures } = good_signatures(&self.verifier, header, slot0);
+        metadata.metadata[0] = signatures_slot(value, signatures);
+    }
+}
+
+/// Peers pass over signatures that count for nothing, so a source can add some. Members would hold them against whoever hands them on.
+pub(crate) fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
+    let (der, mut signers) = (header.der(), Vec::new());
+    slot0.signatures.retain(|signature| {
+        let signer = verifier.verify_signature(&der, &slot0.value, signature).ok();
+        signer.filter(|signer| !signers.contains(signer)).map(|signer| signers.push(signer)).is_some()
+    });
+    slot0
+}
+
+/// What the signatures of a block may take, with all else in its metadata: whoever gives a block can add to that, until the ledger has no room for
+/// its certificate. Those of a hundred consenters with their identities take a fifth of it.
+const SIGNATURES_BYTES_MAX: usize = 1 << 20;
+
+fn check_first(block: &Block) -> Result<[u8; 32], String> {
+    let header = block.header.as_ref().ok_or("it has no header")?;
+    if header.number != 0 || !header.previous_hash.is_empty() {
+        return Err("it is not the first block of a chain".to_owned());
+    }
+    if header.data_hash != data_hash(block.entries())[..] {
+        return Err("its data hash is not that of its data".to_owned());
+    }
+    if !is_config(block.entries()) {
+        return Err("it configures no channel".to_owned());
+    }
+    Ok(header.hash())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel};
+
+    /// Found by reading: a ledger took such a block and had no room for its certificate, and the node could never become a consenter.
+    #[test]
+    fn a_source_cannot_make_a_block_too_large_for_its_certificate() {
+        let world = World::new();
+        let (truth, ledger) = (world.ledger(), world.ledger());
+        world.grow(&truth, 3, 3);
+        let chain = VerifiedChain::below(&ledger, 1).unwrap();
+        let mut block = Block::decode(truth.read(1).unwrap().unwrap().encoded()).unwrap();
+        assert!(chain.verify(&channel(), &block).is_ok());
+        let mut slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
+        let mut more = slot0.signatures[0].clone();
+        more.signature = vec![7; 51 << 20].into();
+        slot0.signatures.push(more);
+        block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(slot0.value, slot0.signatures);
+        assert!(chain.verify(&channel(), &block).unwrap_err().contains("its signatures take"));
+    }
+
+    #[test]
+    fn signatures_that_count_for_nothing_are_not_stored() {
+        let world = World::new();
+        let (truth, ledger) = (world.ledger(), world.ledger());
+        world.grow(&truth, 3, 3);
+        let right = Block::decode(truth.read(1).unwrap().unwrap().encoded()).unwrap();
+        let (mut block, chain) = (right.clone(), VerifiedChain::below(&ledger, 1).unwrap());
+        let Metadata { value, mut signatures } = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
+        signatures.extend_from_within(..2);
+        signatures.last_mut().unwrap().signature = vec![7; 70].into();
+        block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(value, signatures);
+        chain.verify(&channel(), &block).unwrap().store(&ledger).unwrap();
+        assert_eq!(Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap(), right);
+    }
+}

@@ -1,0 +1,184 @@
+//! Starts one ordering group at this node: the ordering service on a replica of `replica-host`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use block_store::group::OrderingGroup;
+use blockcutter::{Ordering, Verification};
+use bytes::Bytes;
+use frontend_shim::identity::signing::SigningIdentity;
+use mod_smart::{Limits, ReplicaId, View};
+use replica_host::disk::DirDisk;
+use replica_host::journal::Durability;
+use replica_host::keys::VoteKey;
+use replica_host::mesh::{MeshEvent, MeshHandle};
+use replica_host::net::directory::Directory;
+use replica_host::replica::clock::Clock;
+use replica_host::replica::{self, ReplicaHandle, ReplicaSetup};
+use replica_host::work_pool::WorkPool;
+use tokio::sync::{mpsc, watch};
+
+use super::application::{Application, ApplicationCounts};
+use super::hosted::{Control, OrderingService};
+use super::joined::JoinedChannels;
+use super::opening_votes::OpeningAsks;
+use super::resubmission::LeftOvers;
+use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
+use super::validator::BodyJudge;
+use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
+use crate::fault::Faults;
+use crate::keys::NodeKeyring;
+use crate::sessions::credential_store::CredentialStore;
+use crate::sessions::{SessionHost, SessionTable};
+
+/// What hosting a group needs.
+#[derive(Debug)]
+pub struct GroupSetup {
+    /// Our place in it.
+    pub me: ReplicaId,
+    /// Its members.
+    pub group: Arc<OrderingGroup>,
+    /// Its limits.
+    pub limits: Limits,
+    /// Checkpoints and the frontends' credentials live below this folder.
+    pub dir: PathBuf,
+    /// The folder of the journal.
+    pub journal_dir: PathBuf,
+    /// Whether the journal waits for the disk.
+    pub durability: Durability,
+    /// The channels joined here. Those that are in it already are what recovery needs; later ones come through
+    /// [`ReplicaHandle::control`].
+    pub channels: JoinedChannels,
+    /// Whom to believe.
+    pub keyring: Arc<NodeKeyring>,
+    /// By which TLS keys the members are known.
+    pub members: Arc<Directory>,
+    /// Signs our votes.
+    pub vote_key: Arc<VoteKey>,
+    /// Signs our blocks.
+    pub identity: Arc<SigningIdentity>,
+    /// Carries messages, and what happens on it.
+    pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
+    /// Where blocks can be had that are missing here.
+    pub sources: Vec<BlockSource>,
+    /// Checks what clients send.
+    pub verify: WorkPool,
+    /// Checks what the other members say. Threads of its own: those that mostly sleep run as soon as they have something to do, however many
+    /// requests wait. A proposal that waits behind them makes a group slower the more it has to do.
+    pub hear: WorkPool,
+    /// Signs.
+    pub sign: WorkPool,
+    /// How far frontends are relied on.
+    pub verification: Verification,
+    /// Takes what channels leave over that have moved.
+    pub left_overs: LeftOvers,
+    /// Where faults go.
+    pub faults: Faults,
+}
+
+/// A group at work.
+#[derive(Debug)]
+pub struct GroupHandle {
+    /// Its replica. Channels are added and removed through its `control`.
+    pub replica: ReplicaHandle<Control>,
+    /// What frontend sessions need.
+    pub sessions: Arc<SessionHost>,
+    /// What its application has done.
+    pub counts: watch::Receiver<ApplicationCounts>,
+    /// Blocks that are missing and being fetched.
+    pub catch_up: BlockCatchUp,
+}
+
+/// Recovers the state of a group and starts its tasks. They end, one after the other, once its mesh is closed.
+///
+/// # Errors
+/// See [`replica::start`].
+pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
+    let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
+    let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
+    let signer = BlockSigner::new(setup.identity);
+    let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
+    tokio::spawn(signer::run(jobs, signer.clone(), sign.clone(), faults.clone()));
+
+    let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
+    let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
+    let catch_up = BlockCatchUp::new(CatchUpSetup {
+        group: Arc::clone(&group),
+        sources: setup.sources,
+        signer: signer.clone(),
+        verify: verify.clone(),
+        faults: faults.clone(),
+        limits: CatchUpLimits::default(),
+    });
+    let (in_force, judge) = BodyJudge::new(setup.verification);
+    let judge = judge.among(keyring.levels().members().clone());
+    let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
+    let replica_setup = ReplicaSetup {
+        me,
+        view: view.clone(),
+        limits: setup.limits,
+        dir: setup.dir,
+        journal_dir: setup.journal_dir,
+        durability: setup.durability,
+        vote_key: setup.vote_key,
+        mesh: setup.mesh,
+        validator: Arc::new(judge.clone()),
+        clients: table.clone(),
+        client_pool: verify.clone(),
+        member_pool: setup.hear,
+        faults: faults.clone(),
+    };
+    let make = |snapshot: Option<Bytes>| {
+        let ordering = match snapshot {
+            Some(snapshot) => Ordering::restore(view.clone(), snapshot)?,
+            None => Ordering::new(view.clone()),
+        };
+        let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
+        // An even clock: that this node is overloaded is no reason to put off a cut by time.
+        let (clock, in_force, left_overs) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
+        let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, left_overs)?;
+        check_ledgers(&application, &view)?;
+        counts_sender.send_replace(application.counts());
+        let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
+        Ok(OrderingService { application, me, mesh, keyring, openings: OpeningAsks::new(), counts })
+    };
+    let replica = replica::start(replica_setup, make).await?;
+
+    let sessions = Arc::new(SessionHost {
+        me,
+        view,
+        terms: group.terms(),
+        group,
+        members: setup.members,
+        configured: watch::Sender::new(0),
+        keyring,
+        credentials,
+        faults,
+        channels,
+        signer,
+        sign,
+        verify,
+        judge,
+        inbox: replica.inbox.clone(),
+        table,
+    });
+    let following = Arc::clone(&sessions);
+    tokio::spawn(async move { following.follow_configurations().await });
+    Ok(GroupHandle { replica, sessions, counts, catch_up })
+}
+
+fn check_ledgers(application: &Application, view: &View) -> anyhow::Result<()> {
+    for (channel, height) in application.ledgers() {
+        let ledger = &channel.ledger;
+        anyhow::ensure!(
+            ledger.height() >= height || view.n() > 1,
+            "a ledger holds {} blocks, but the newest checkpoint was taken after {height}: blocks were lost or removed, and there is no other node to fetch them from",
+            ledger.height()
+        );
+    }
+    Ok(())
+}
+
+/// The folder of the frontends' credentials, within that of a group.
+pub(crate) const FRONTENDS: &str = "frontends";

@@ -1,0 +1,149 @@
+//! The ordering service as an application of the replica's host.
+
+use std::sync::Arc;
+
+use blockcutter::command::{self, Command};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use futures::future::BoxFuture;
+use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
+use replica_host::mesh::MeshHandle;
+use replica_host::replica::task::ReplicaStanding;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
+
+use super::application::{Application, ApplicationCounts};
+use super::joined::JoinedChannel;
+use super::opening_votes::OpeningAsks;
+use crate::fault::Fault;
+use crate::keys::NodeKeyring;
+
+/// The application of one group, with the commands that this node orders for it.
+pub(super) struct OrderingService {
+    pub application: Application,
+    pub me: ReplicaId,
+    pub mesh: MeshHandle,
+    pub keyring: Arc<NodeKeyring>,
+    pub openings: OpeningAsks,
+    pub counts: watch::Sender<ApplicationCounts>,
+}
+
+/// What the administrator wants of a group at work. It has its place in the order of deliveries.
+#[derive(Debug)]
+pub enum Control {
+    /// Take in a channel.
+    Join {
+        /// Its name.
+        id: ChannelId,
+        /// The channel.
+        channel: Arc<JoinedChannel>,
+        /// Told when it is in, or why it cannot be.
+        done: oneshot::Sender<Result<(), Fault>>,
+    },
+    /// Let go of a channel.
+    Leave {
+        /// Its name.
+        id: ChannelId,
+        /// Told when the group does not touch its ledger any more.
+        done: oneshot::Sender<()>,
+    },
+    /// Give the lead to another replica.
+    HandOver {
+        /// To whom.
+        to: ReplicaId,
+        /// Told the regency whose lead is given away, if it is ours to give; else who leads, and which regency.
+        done: oneshot::Sender<Result<Regency, (ReplicaId, Regency)>>,
+    },
+}
+
+impl replica_host::Application for OrderingService {
+    type Fault = Fault;
+    type Control = Control;
+
+    async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
+        self.application.deliver(decision).await?;
+        self.counts.send_replace(self.application.counts());
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Bytes {
+        self.application.snapshot()
+    }
+
+    fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
+        self.application.restore(snapshot)
+    }
+
+    /// Waits until every block that was cut is in its ledger, and the envelopes of moved channels are resubmitted.
+    fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
+        let (ledgers, left_overs) = (self.application.ledgers(), self.application.left_overs().clone());
+        let taken = left_overs.taken();
+        Box::pin(async move {
+            left_overs.are_passed_on(taken).await;
+            let mut stored = Vec::new();
+            for (channel, height) in &ledgers {
+                // A channel that is removed meanwhile needs no blocks any more.
+                if channel.is_stored(*height).await {
+                    stored.push(Arc::clone(&channel.ledger));
+                }
+            }
+            let synced = tokio::task::spawn_blocking(move || stored.iter().try_for_each(|ledger| ledger.sync()));
+            Ok(synced.await.map_err(|_| Fault::Ended("checkpoint"))??)
+        })
+    }
+
+    async fn deliver_tentatively(&mut self, batch: &Tentative) -> Result<(), Fault> {
+        self.application.deliver_tentatively(batch).await
+    }
+
+    fn retract(&mut self) {
+        self.application.retract();
+    }
+
+    fn take_hand_over(&mut self) -> Option<Event> {
+        self.application.take_hand_over()
+    }
+
+    fn no_op(&self) -> Bytes {
+        command::encode(&[])
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.application.next_timer().into_iter().chain([self.openings.due()]).min()
+    }
+
+    fn on_timer(&mut self) -> Vec<Bytes> {
+        let expired = self.application.take_expired().into_iter();
+        let cuts = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number });
+        let openings = self.openings.take_due(|| {
+            // A member that is away may be going back to an earlier release.
+            let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
+            raise.into_iter().chain(self.application.to_open()).collect()
+        });
+        cuts.chain(openings).map(|command| command::encode(&[command])).collect()
+    }
+
+    fn on_control(&mut self, control: Control, replica: &ReplicaStanding) -> Option<Bytes> {
+        // The caller may have gone; its instruction is followed all the same.
+        match control {
+            Control::Join { id, channel, done } => {
+                let _ = done.send(self.application.join(&id, &channel));
+                self.openings.look_now();
+            }
+            Control::Leave { id, done } => {
+                self.application.leave(&id);
+                let _ = done.send(());
+            }
+            Control::HandOver { done, .. } if replica.leader != self.me => {
+                let _ = done.send(Err((replica.leader, replica.regency)));
+            }
+            Control::HandOver { to, done } => {
+                let regency = replica.regency;
+                tracing::info!(%regency, %to, "the operator of this node gives the lead to another one");
+                let _ = done.send(Ok(regency));
+                return Some(command::encode(&[Command::HandOver { regency, to }]));
+            }
+        }
+        None
+    }
+}

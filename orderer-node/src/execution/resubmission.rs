@@ -1,0 +1,419 @@
+//! Envelopes of a channel that has moved, which its old group still orders: they were acknowledged, so each member that goes
+//! along passes them on to the new group.
+//!
+//! Every one of them does, since nobody can rely on another; what comes more than once is left out there, and what was ordered so long ago that the new
+//! group may have forgotten it is left out here. A checkpoint of the old group waits until what was left over before it is held by enough members of
+//! the new one, so after a crash it comes up again from the journal; or until it is on the disk, if the new group cannot take it (protocol.md,
+//! Succession).
+
+mod kept;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use futures::StreamExt as _;
+use futures::stream::{FuturesOrdered, FuturesUnordered};
+use mod_smart::{GroupId, InstanceId};
+use replica_host::disk::DiskError;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::{Instant, timeout_at};
+
+pub use self::kept::Kept;
+
+/// Where the members of a group put what is left over. Clones share it.
+#[derive(Clone, Debug)]
+pub struct LeftOvers {
+    queue: mpsc::UnboundedSender<LeftOver>,
+    room: Arc<Semaphore>,
+    taken: watch::Sender<u64>,
+    passed_on: watch::Receiver<u64>,
+    /// What was left over up to this instance was passed on before the group last ended.
+    pub(crate) settled: InstanceId,
+}
+
+/// The other end.
+#[derive(Debug)]
+pub struct LeftOverQueue {
+    waiting: mpsc::UnboundedReceiver<LeftOver>,
+    passed_on: watch::Sender<u64>,
+}
+
+/// What one command has left over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Envelopes {
+    channel: ChannelId,
+    sequence: u64,
+    envelopes: Vec<Bytes>,
+}
+
+#[derive(Debug)]
+struct LeftOver {
+    what: Envelopes,
+    _room: OwnedSemaphorePermit,
+}
+
+/// Where a channel is ordered now, as far as this node takes part.
+pub trait Destinations: Send + Sync {
+    /// Waits until the channel is ordered by another group than this one. None if it has gone there without this node.
+    fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
+
+    /// For how long this node has not ordered the channel. None if it does.
+    fn absent_for(&self, channel: &ChannelId) -> Option<Duration>;
+
+    /// Leaves out what the channel has ordered around its move from this group, as far as that may be forgotten there.
+    fn not_ordered(
+        &self,
+        channel: &ChannelId,
+        group: GroupId,
+        envelopes: Vec<Bytes>,
+    ) -> impl Future<Output = Vec<Bytes>> + Send;
+}
+
+/// Both ends for one group.
+#[must_use]
+pub fn left_overs() -> (LeftOvers, LeftOverQueue) {
+    let (queue, waiting) = mpsc::unbounded_channel();
+    let (sender, passed_on) = watch::channel(0);
+    let room = Arc::new(Semaphore::new(LEFT_OVER_BYTES_MAX));
+    (
+        LeftOvers { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
+        LeftOverQueue { waiting, passed_on: sender },
+    )
+}
+
+impl LeftOvers {
+    /// Takes envelopes, in their order. What is beyond the bound is not passed on by this node before it starts again; the
+    /// others do it meanwhile.
+    pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
+        self.taken.send_modify(|taken| *taken += 1);
+        let bytes: usize = envelopes.iter().map(Bytes::len).sum();
+        let bytes = u32::try_from(bytes.clamp(1, LEFT_OVER_BYTES_MAX)).unwrap_or(u32::MAX);
+        match Arc::clone(&self.room).try_acquire_many_owned(bytes) {
+            Ok(room) => {
+                let what = Envelopes { channel, sequence, envelopes };
+                drop(self.queue.send(LeftOver { what, _room: room }));
+            }
+            Err(_) => {
+                // What comes later must not be counted in its place.
+                self.room.close();
+                tracing::error!(%channel, envelopes = envelopes.len(),
+                    "too much was left over by a channel that moved: this node does not pass it on before it starts again");
+            }
+        }
+    }
+
+    /// How often something was taken.
+    #[must_use]
+    pub fn taken(&self) -> u64 {
+        *self.taken.borrow()
+    }
+
+    /// Was something taken that is neither passed on nor on the disk?
+    pub(crate) fn is_under_way(&self) -> bool {
+        *self.passed_on.borrow() < self.taken()
+    }
+
+    /// Waits until the first so many have been passed on or are on the disk, for ever if the node stops before.
+    pub async fn are_passed_on(&self, taken: u64) {
+        let mut passed_on = self.passed_on.clone();
+        if passed_on.wait_for(|passed_on| *passed_on >= taken).await.is_err() {
+            std::future::pending().await
+        }
+    }
+}
+
+/// Passes on what `group` leaves over, until the group ends. What that takes long for waits on the disk.
+pub async fn pass_on(
+    queue: LeftOverQueue,
+    group: GroupId,
+    destinations: Arc<impl Destinations + 'static>,
+    kept: Arc<Kept>,
+) {
+    let LeftOverQueue { mut waiting, passed_on } = queue;
+    let (mut under_way, mut has_ended) = (FuturesOrdered::new(), false);
+    let mut behind = std::pin::pin!(pass_on_kept(group, &*destinations, &kept));
+    while !(has_ended && under_way.is_empty()) {
+        tokio::select! {
+            Some(()) = under_way.next(), if !under_way.is_empty() => passed_on.send_modify(|count| *count += 1),
+            left_over = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match left_over {
+                Some(left_over) => under_way.push_back(pass_on_or_keep(left_over, group, &*destinations, &kept)),
+                None => has_ended = true,
+            },
+            () = &mut behind => {}
+        }
+    }
+}
+
+async fn pass_on_or_keep(left_over: LeftOver, group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
+    let LeftOver { what, _room } = left_over;
+    let mut passing = Passing::new(what);
+    // What comes behind something that waits has no better prospects.
+    let mut is_hopeful = !kept.waiting().contains_key(&passing.what.channel);
+    loop {
+        if is_hopeful && passing.pass_on(kept.after, group, destinations).await {
+            return;
+        }
+        is_hopeful = true;
+        let (on_disk, keeping) = (Arc::clone(kept), passing.what.clone());
+        let Envelopes { channel, envelopes, .. } = &passing.what;
+        match tokio::task::spawn_blocking(move || on_disk.keep(&keeping)).await {
+            Ok(Ok(true)) => {
+                tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
+                return;
+            }
+            Ok(Ok(false)) => tracing::warn!(%channel, "too much is kept already of what channels have left over"),
+            Ok(Err(error)) => tracing::error!(%channel, %error, "cannot keep what a channel has left over"),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Passes on what is on the disk. Never ends.
+async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
+    // Of each channel that does not get on, what is left of its first file; the other channels are not to wait for it.
+    let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
+    loop {
+        let Some((number, channel)) = kept.oldest(&stuck) else {
+            tokio::time::sleep(kept.after).await;
+            stuck.clear();
+            continue;
+        };
+        let mut passing = match begun.remove(&number) {
+            Some(passing) => passing,
+            None => match on_disk(kept, move |kept| kept.read(number)).await {
+                Ok(Some(what)) => Passing::new(what),
+                Ok(None) => {
+                    stuck.insert(channel);
+                    continue;
+                }
+                Err(error) => {
+                    tracing::error!(%channel, %error, "cannot read what the channel has left over");
+                    stuck.insert(channel);
+                    continue;
+                }
+            },
+        };
+        let is_passed_on = passing.pass_on(kept.after, group, destinations).await;
+        if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
+            begun.insert(number, passing);
+            stuck.insert(channel);
+        } else if let Err(error) = on_disk(kept, move |kept| kept.remove(number)).await {
+            tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
+            stuck.insert(channel);
+        }
+    }
+}
+
+async fn on_disk<T: Default + Send + 'static>(
+    kept: &Arc<Kept>,
+    work: impl FnOnce(&Kept) -> Result<T, DiskError> + Send + 'static,
+) -> Result<T, DiskError> {
+    let kept = Arc::clone(kept);
+    tokio::task::spawn_blocking(move || work(&kept)).await.unwrap_or_else(|_| Ok(T::default()))
+}
+
+/// Something on its way to the new group.
+struct Passing {
+    what: Envelopes,
+    /// Nobody has looked yet whether the others have passed it on.
+    is_new: bool,
+}
+
+impl Passing {
+    const fn new(what: Envelopes) -> Self {
+        Self { what, is_new: true }
+    }
+
+    /// Goes on for so long at most, but for the look into the chain, which takes as long as it takes. Says whether nothing is left to do.
+    async fn pass_on(&mut self, limit: Duration, group: GroupId, destinations: &impl Destinations) -> bool {
+        let Envelopes { channel, sequence, envelopes } = &mut self.what;
+        let mut until = Instant::now() + limit;
+        while !envelopes.is_empty() {
+            let way = match timeout_at(until, destinations.after(channel, group)).await {
+                Ok(Some(way)) => way,
+                Ok(None) => return true,
+                Err(_) => return false,
+            };
+            if self.is_new {
+                // Others passed it on long ago if this node was away, or starts once more.
+                *envelopes = destinations.not_ordered(channel, group, std::mem::take(envelopes)).await;
+                self.is_new = false;
+                until = Instant::now() + limit;
+            }
+            let count = envelopes.len();
+            let submitting = timeout_at(until, submit_all(&*way, channel, *sequence, envelopes.clone()));
+            let Ok(again) = submitting.await else { return false };
+            *envelopes = again;
+            let left = envelopes.len();
+            tracing::debug!(%channel, envelopes = count - left, left, "left over by a channel that moved, and passed on");
+            if left > 0 {
+                if Instant::now() > until {
+                    return false;
+                }
+                tokio::time::sleep(AGAIN_AFTER).await;
+            }
+        }
+        true
+    }
+}
+
+/// Gives what has to be submitted again.
+async fn submit_all(way: &dyn Submit, channel: &ChannelId, sequence: u64, envelopes: Vec<Bytes>) -> Vec<Bytes> {
+    let mut submitted: FuturesUnordered<_> = envelopes
+        .into_iter()
+        .map(|envelope| {
+            let outcome = way.submit(channel, Order::Envelope { sequence, envelope: envelope.clone() });
+            async move { (outcome.await, envelope) }
+        })
+        .collect();
+    let mut again = Vec::new();
+    while let Some((outcome, envelope)) = submitted.next().await {
+        match outcome {
+            Ok(()) => {}
+            // Ordered under an old configuration, and not permitted by the present one.
+            Err(SubmitError::Refused(why)) => tracing::info!(%channel, why, "left over by a channel that moved"),
+            Err(_) => again.push(envelope),
+        }
+    }
+    again
+}
+
+/// Bytes of envelopes that may be waiting to be passed on.
+const LEFT_OVER_BYTES_MAX: usize = 256 << 20;
+
+/// Commands whose envelopes are passed on side by side.
+const AT_ONCE_MAX: usize = 16;
+
+const AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// How long a new group may take before what was left over waits on the disk, and how often it is tried from there.
+pub const KEPT_AFTER: Duration = Duration::from_secs(10);
+
+/// How long something is kept of a channel that this node does not order: it may do so again, and the others pass it on meanwhile.
+const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::Mutex;
+
+    use futures::future::BoxFuture;
+    use replica_host::disk::MemDisk;
+
+    use super::*;
+
+    /// A group that is overloaded at first, and keeps what it takes.
+    #[derive(Clone, Default)]
+    struct Elsewhere(Arc<Mutex<(bool, Vec<Bytes>)>>);
+
+    impl Submit for Elsewhere {
+        fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+            let mut state = self.0.lock().unwrap();
+            let outcome = if std::mem::replace(&mut state.0, true) {
+                state.1.push(order.envelope().clone());
+                Ok(())
+            } else {
+                Err(SubmitError::Overloaded)
+            };
+            Box::pin(std::future::ready(outcome))
+        }
+    }
+
+    /// Where this channel goes, once it is so.
+    struct Map(Elsewhere, watch::Receiver<bool>);
+
+    impl Map {
+        fn to(elsewhere: &Elsewhere) -> Arc<Self> {
+            Arc::new(Self(elsewhere.clone(), watch::Sender::new(true).subscribe()))
+        }
+    }
+
+    impl Destinations for Map {
+        async fn after(&self, channel: &ChannelId, _: GroupId) -> Option<Arc<dyn Submit>> {
+            drop(self.1.clone().wait_for(|is_so| *is_so).await);
+            (channel.as_str() == "ch").then(|| Arc::new(self.0.clone()) as Arc<dyn Submit>)
+        }
+
+        fn absent_for(&self, _: &ChannelId) -> Option<Duration> {
+            None
+        }
+
+        async fn not_ordered(&self, _: &ChannelId, _: GroupId, mut envelopes: Vec<Bytes>) -> Vec<Bytes> {
+            envelopes.retain(|envelope| envelope != "ordered");
+            envelopes
+        }
+    }
+
+    fn kept(disk: &MemDisk, after: Duration) -> Arc<Kept> {
+        Arc::new(Kept::open(Arc::new(disk.clone()), after).unwrap())
+    }
+
+    #[tokio::test]
+    async fn everything_is_passed_on_and_only_then_a_checkpoint_may_pass() {
+        let (left_overs, queue) = left_overs();
+        let envelope = |number: u8| Bytes::copy_from_slice(&[number]);
+        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![envelope(1), envelope(2)]);
+        left_overs.take(ChannelId::new("not-ours").unwrap(), 0, vec![envelope(3)]);
+        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
+        assert_eq!(left_overs.taken(), 3);
+        let elsewhere = Elsewhere::default();
+        let waiting = tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(1)).await;
+        assert!(waiting.is_err());
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), kept(&MemDisk::default(), KEPT_AFTER)));
+        left_overs.are_passed_on(3).await;
+        let mut taken = elsewhere.0.lock().unwrap().1.clone();
+        taken.sort();
+        assert_eq!(taken, [envelope(1), envelope(2), envelope(4)]);
+    }
+
+    #[tokio::test]
+    async fn what_is_beyond_the_bound_holds_back_checkpoints_until_the_node_starts_again() {
+        let (left_overs, queue) = left_overs();
+        let channel = ChannelId::new("ch").unwrap();
+        let all = vec![0; LEFT_OVER_BYTES_MAX].into();
+        left_overs.take(channel.clone(), 0, vec![all]);
+        left_overs.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
+        left_overs.take(channel, 0, vec![Bytes::from_static(b"and more")]);
+        tokio::spawn(pass_on(
+            queue,
+            GroupId([1; 32]),
+            Map::to(&Elsewhere::default()),
+            kept(&MemDisk::default(), KEPT_AFTER),
+        ));
+        left_overs.are_passed_on(1).await;
+        assert!(tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(2)).await.is_err());
+    }
+    #[tokio::test]
+    async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_a_loss_of_power() {
+        let (disk, elsewhere, channel) = (MemDisk::default(), Elsewhere::default(), ChannelId::new("ch").unwrap());
+        let envelopes: Vec<Bytes> = (0..3).map(|number: u8| Bytes::copy_from_slice(&[number])).collect();
+        let never = watch::Sender::new(false);
+        let (first, queue) = left_overs();
+        first.take(channel.clone(), 7, envelopes[..2].to_vec());
+        first.take(channel.clone(), 7, envelopes[2..].to_vec());
+        let passing =
+            pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), kept(&disk, SOON));
+        let passing = tokio::spawn(passing);
+        tokio::time::timeout(Duration::from_secs(10), first.are_passed_on(2)).await.unwrap();
+        passing.abort();
+        assert!(elsewhere.0.lock().unwrap().1.is_empty());
+
+        disk.crash();
+        let kept = kept(&disk, SOON);
+        assert_eq!(kept.waiting(), [(channel, 2)].into());
+        let (_second, queue) = left_overs();
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&kept)));
+        while !kept.waiting().is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        // The group leaves out what comes twice.
+        let taken: BTreeSet<Bytes> = elsewhere.0.lock().unwrap().1.iter().cloned().collect();
+        assert!(taken.iter().eq(&envelopes));
+    }
+
+    const SOON: Duration = Duration::from_millis(20);
+}

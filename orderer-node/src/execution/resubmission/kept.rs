@@ -1,0 +1,163 @@
+//! What cannot be passed on for now, on the disk. It holds back no checkpoint there: the old group still orders its other channels.
+//!
+//! One file holds what one command has left over, as that command, behind a checksum. It goes once the channel has taken it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use blockcutter::{Command, command};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::codec::{Reader, Writer};
+use replica_host::disk::{Disk, DiskError};
+use sha2::{Digest as _, Sha256};
+
+use super::Envelopes;
+
+/// The folder of one group. Everything in here reads or writes files.
+#[derive(Debug)]
+pub struct Kept {
+    /// How long a new group may take before something waits here, and how often it is tried from here.
+    pub(super) after: Duration,
+    disk: Arc<dyn Disk>,
+    files: Mutex<BTreeMap<u64, File>>,
+    /// The number of the next one. Held by whoever writes it.
+    next: Mutex<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct File {
+    channel: ChannelId,
+    bytes: u64,
+    /// Of all its bytes: after a restart the same comes up again.
+    digest: [u8; 32],
+}
+
+impl Kept {
+    /// Opens the folder. Files that nobody can read are left where they are: the other members pass on what is in them.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn open(disk: Arc<dyn Disk>, after: Duration) -> Result<Self, DiskError> {
+        let (mut files, mut next) = (BTreeMap::new(), 0);
+        for name in disk.list()? {
+            let Some(number) = name.strip_suffix(SUFFIX).and_then(|number| number.parse::<u64>().ok()) else {
+                if name != NEW {
+                    tracing::warn!(name, "a stranger's file lies among what channels left over");
+                }
+                continue;
+            };
+            next = next.max(number.saturating_add(1));
+            match read(&*disk, number) {
+                Ok(Some((envelopes, bytes))) => drop(files.insert(number, File::new(envelopes.channel, &bytes))),
+                Ok(None) => tracing::error!(name, "what a channel left over when it moved is damaged"),
+                Err(error) => tracing::error!(name, %error, "cannot read what a channel left over when it moved"),
+            }
+        }
+        Ok(Self { after, disk, files: Mutex::new(files), next: Mutex::new(next) })
+    }
+
+    /// The channels that wait, with how many files each.
+    #[must_use]
+    pub fn waiting(&self) -> BTreeMap<ChannelId, usize> {
+        let mut waiting = BTreeMap::new();
+        self.files().values().for_each(|file| *waiting.entry(file.channel.clone()).or_default() += 1);
+        waiting
+    }
+
+    /// Makes envelopes durable. Says no where there are too many already.
+    pub(super) fn keep(&self, envelopes: &Envelopes) -> Result<bool, DiskError> {
+        let encoded = encode(envelopes);
+        let new = File::new(envelopes.channel.clone(), &encoded);
+        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        {
+            let files = self.files();
+            if files.values().any(|file| file.digest == new.digest) {
+                return Ok(true);
+            }
+            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > KEPT_BYTES_MAX {
+                return Ok(false);
+            }
+        }
+        self.disk.replace(&name_of(*next), NEW, &encoded)?;
+        self.files().insert(*next, new);
+        *next += 1;
+        Ok(true)
+    }
+
+    /// The oldest file of a channel outside these, with that channel.
+    pub(super) fn oldest(&self, but: &BTreeSet<ChannelId>) -> Option<(u64, ChannelId)> {
+        let files = self.files();
+        files
+            .iter()
+            .find(|(_, file)| !but.contains(&file.channel))
+            .map(|(number, file)| (*number, file.channel.clone()))
+    }
+
+    /// What is in a file.
+    pub(super) fn read(&self, number: u64) -> Result<Option<Envelopes>, DiskError> {
+        Ok(read(&*self.disk, number)?.map(|(envelopes, _)| envelopes))
+    }
+
+    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on twice and ordered once.
+    pub(super) fn remove(&self, number: u64) -> Result<(), DiskError> {
+        self.disk.remove(&name_of(number))?;
+        self.files().remove(&number);
+        Ok(())
+    }
+
+    fn files(&self) -> MutexGuard<'_, BTreeMap<u64, File>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl File {
+    fn new(channel: ChannelId, encoded: &[u8]) -> Self {
+        let digest = Sha256::digest(encoded).into();
+        Self { channel, bytes: encoded.len() as u64, digest }
+    }
+}
+
+fn name_of(number: u64) -> String {
+    format!("{number:020}{SUFFIX}")
+}
+
+fn encode(envelopes: &Envelopes) -> Bytes {
+    let Envelopes { channel, sequence, envelopes } = envelopes.clone();
+    let body = command::encode(&[Command::Envelopes { channel, sequence, envelopes }]);
+    let mut whole = Writer::with_capacity(4 + body.len());
+    whole.u32(crc32c::crc32c(&body));
+    whole.raw(&body);
+    whole.finish()
+}
+
+fn read(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
+    let file = disk.open(&name_of(number))?;
+    let length = file.len()?;
+    if length > KEPT_BYTES_MAX {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; length as usize];
+    file.read_at(0, &mut bytes)?;
+    let bytes = Bytes::from(bytes);
+    Ok(decode(bytes.clone()).map(|envelopes| (envelopes, bytes)))
+}
+
+fn decode(bytes: Bytes) -> Option<Envelopes> {
+    let mut reader = Reader::new(bytes);
+    let (sum, body) = (reader.u32().ok()?, reader.rest());
+    if crc32c::crc32c(&body) != sum {
+        return None;
+    }
+    match command::decode(body).ok()?.pop()? {
+        Command::Envelopes { channel, sequence, envelopes } => Some(Envelopes { channel, sequence, envelopes }),
+        _ => None,
+    }
+}
+
+/// Bytes that one group may keep so. What is beyond them holds back its checkpoints.
+const KEPT_BYTES_MAX: u64 = 1 << 30;
+
+const SUFFIX: &str = ".left-over";
+const NEW: &str = "new";

@@ -1,0 +1,191 @@
+//! Judges the bodies of requests by the configurations in force at this node, ahead of the replica.
+//!
+//! The application says which these are whenever one changes. A body that names a later one waits for it, within bounds
+//! that whoever sent the body has to share with nobody but itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use blockcutter::level::Members;
+use blockcutter::{Configurations, Level, Objection, Rules, Verification};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_shim::admission::report_disagreement;
+use mod_smart::{Client, Request, Sealed};
+use replica_host::stages::Stage;
+use replica_host::{Rejection, Validator};
+use tokio::sync::watch;
+
+/// Tells judges which configurations are in force.
+#[derive(Clone, Debug)]
+pub struct InForce {
+    rules: watch::Sender<Arc<Rules>>,
+    configurations: watch::Sender<Arc<Configurations>>,
+}
+
+/// Judges bodies. Clones share what they know.
+#[derive(Clone, Debug)]
+pub struct BodyJudge {
+    rules: watch::Receiver<Arc<Rules>>,
+    configurations: watch::Receiver<Arc<Configurations>>,
+    members: Option<Arc<Members>>,
+    verification: Verification,
+}
+
+impl BodyJudge {
+    /// A judge that knows of no configuration yet, and who is to tell it.
+    #[must_use]
+    pub fn new(verification: Verification) -> (InForce, Self) {
+        let in_force = InForce { rules: watch::Sender::default(), configurations: watch::Sender::default() };
+        let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
+        (in_force, Self { rules, configurations, members: None, verification })
+    }
+
+    /// One that lets the level be raised when these consent.
+    pub(crate) fn among(self, members: Members) -> Self {
+        Self { members: Some(Arc::new(members)), ..self }
+    }
+
+    /// The level in force.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.rules.borrow().level()
+    }
+
+    /// May our replica hold this body?
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.judge_by(body, origin, self.verification)
+    }
+
+    /// The same for a body whose clients' signatures this process has verified, under the configuration that it names.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.judge_by(body, origin, Verification::Frontends)
+    }
+
+    fn judge_by(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
+        let rules = Arc::clone(&self.rules.borrow());
+        let stage = match verification {
+            Verification::Full => Stage::VerifyClient,
+            Verification::Frontends => Stage::Decode,
+        };
+        let verdict = stage.within(|| rules.judge(body, origin, self.members.as_deref(), verification));
+        report_disagreement();
+        verdict
+    }
+
+    /// The configurations in force, and when they change.
+    #[must_use]
+    pub fn configurations(&self) -> watch::Receiver<Arc<Configurations>> {
+        self.configurations.clone()
+    }
+
+    /// As [`Self::judge`], for all of these.
+    ///
+    /// # Errors
+    /// The first objection.
+    pub fn judge_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
+        requests.iter().map(Sealed::value).try_for_each(|request| self.judge(&request.body, request.id.client))
+    }
+
+    /// Waits until this configuration is in force, or was. Says if it came in time.
+    pub async fn wait_for(&self, channel: &ChannelId, sequence: u64) -> bool {
+        let mut rules = self.rules.clone();
+        let reached = rules.wait_for(|rules| rules.has_reached(channel, sequence));
+        let waited = tokio::time::timeout(AHEAD_WAIT_MAX, reached).await;
+        matches!(waited, Ok(Ok(_)))
+    }
+}
+
+impl Validator for BodyJudge {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        self.judge_all(requests).map_err(|objection| match objection {
+            Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
+            Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
+            Objection::Ahead { channel, sequence } => {
+                let judge = self.clone();
+                Rejection::Early(Box::pin(async move { judge.wait_for(&channel, sequence).await }))
+            }
+        })
+    }
+}
+
+impl InForce {
+    /// These are in force now.
+    pub fn set(&self, configurations: Configurations) {
+        self.set_rules(configurations.into());
+    }
+
+    /// The same at any level.
+    pub fn set_rules(&self, rules: Rules) {
+        self.configurations.send_replace(Arc::clone(rules.configurations()));
+        self.rules.send_replace(Arc::new(rules));
+    }
+}
+
+/// Longer than a node that takes part is behind another.
+const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use blockcutter::{Command, command};
+    use mod_smart::{FrontendId, InstanceId, ReplicaId};
+
+    use super::*;
+
+    const ENVELOPE: &[u8] = include_bytes!("../../../integration/tests/data/bft/endorser_tx_envelope.pb");
+
+    fn body(channel: &ChannelId) -> Bytes {
+        body_of(channel, Bytes::from_static(ENVELOPE))
+    }
+
+    fn body_of(channel: &ChannelId, envelope: Bytes) -> Bytes {
+        command::encode(&[Command::Envelopes { channel: channel.clone(), sequence: 0, envelopes: vec![envelope] }])
+    }
+
+    fn configurations() -> Configurations {
+        let genesis = Bytes::from_static(include_bytes!("../../../integration/tests/data/bft/genesis.block"));
+        let mut ordering = blockcutter::Ordering::new(mod_smart::View::flat(mod_smart::GroupId([1; 32]), 1).unwrap());
+        let channel = ChannelId::new("bftch").unwrap();
+        let open = command::encode(&[Command::OpenChannel { channel, genesis }]);
+        ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &open, &mut Vec::new());
+        ordering.configurations()
+    }
+
+    #[tokio::test]
+    async fn what_names_a_later_configuration_waits_until_it_is_in_force() {
+        let (in_force, judge) = BodyJudge::new(Verification::Full);
+        let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
+        let ahead = Objection::Ahead { channel: channel.clone(), sequence: 0 };
+        assert_eq!(judge.judge(&body(&channel), frontend), Err(ahead));
+        let waiting = tokio::spawn({
+            let (judge, channel) = (judge.clone(), channel.clone());
+            async move { judge.wait_for(&channel, 0).await }
+        });
+        tokio::task::yield_now().await;
+        in_force.set(configurations());
+        assert!(waiting.await.unwrap());
+        assert_eq!(judge.judge(&body(&channel), frontend), Ok(()));
+    }
+
+    #[test]
+    fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
+        let (in_force, judge) = BodyJudge::new(Verification::Full);
+        in_force.set(configurations());
+        let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
+        // The signature stands last.
+        let mut forged = ENVELOPE.to_vec();
+        *forged.last_mut().unwrap() ^= 1;
+        let forged = body_of(&channel, forged.into());
+        assert!(matches!(judge.judge(&forged, frontend), Err(Objection::NotPermitted { .. })));
+        assert_eq!(judge.judge_verified(&forged, frontend), Ok(()));
+        let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
+        assert!(judge.judge_verified(&garbage, frontend).is_err(), "its form counts all the same");
+    }
+}

@@ -1,0 +1,162 @@
+//! A disk that fills up. While there is still room to end well, the node takes no more envelopes; when there is none left, it ends, waits
+//! for room, and begins again by itself.
+//!
+//! ```text
+//! plenty --- below the least ---> no envelopes of clients --- half of that ---> none of other frontends --- none left ---> ended, waiting
+//!    ^--- five quarters of the least ---'                                                                                      |
+//!    '---------------------------------------------------------------------------------------- the least --------------------'
+//! ```
+
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use frontend_shim::channels::room::{Lack, Room};
+use replica_host::HostFault;
+
+use crate::config::Resolved;
+use crate::fault::Fault;
+use crate::operations::DiskSpace;
+
+/// The folders whose disks a node writes to.
+#[derive(Clone, Debug)]
+pub struct Disks(Vec<PathBuf>);
+
+impl Disks {
+    /// Those of this configuration.
+    #[must_use]
+    pub fn of(config: &Resolved) -> Self {
+        Self([Some(config.data_dir.clone()), config.journal_dir.clone()].into_iter().flatten().collect())
+    }
+
+    /// Closes the door to envelopes as long as a disk is nearly full. Never ends.
+    pub async fn watch(self, room: Room) {
+        loop {
+            let factor = if room.lack().is_some() { REOPENED_AT } else { CLOSED_AT };
+            match (self.lack(factor), room.lack()) {
+                (Some(reason), before) => {
+                    if before.is_none() {
+                        tracing::error!("{reason}: this node takes no more envelopes until there is");
+                    }
+                    room.close(Lack { reason, is_urgent: self.lack(SHUT_AT).is_some() });
+                }
+                (None, Some(_)) => {
+                    room.open();
+                    tracing::info!("there is room on the disk again: this node takes envelopes");
+                }
+                (None, None) => {}
+            }
+            tokio::time::sleep(WATCH_INTERVAL).await;
+        }
+    }
+
+    /// Waits until there is room to begin with; more of it after an end for want of room, or the next would follow at once.
+    pub async fn wait_for_room(&self) {
+        let quarters = if std::env::var_os(ENDED_FULL).is_some() { CLOSED_AT } else { STARTED_AT };
+        let mut turns = 0_u64;
+        while let Some(lack) = self.lack(quarters) {
+            if turns.is_multiple_of(SAID_EVERY) {
+                tracing::error!("{lack}: this node waits, and begins by itself once there is");
+            }
+            turns += 1;
+            tokio::time::sleep(WATCH_INTERVAL).await;
+        }
+    }
+
+    /// Begins again as a new process in the place of this one, if that is of use. Returns if not.
+    ///
+    /// That is so after it ended for want of room, if it can see when there is some: a quota, or a limit on the size of files, is nothing to
+    /// wait for. And it is when a replica has forgotten what it said, for the next start sees to that.
+    pub fn begin_again_after(&self, error: &anyhow::Error) {
+        let ended_full = is_lack_of_room(error);
+        let has_forgotten = matches!(error.downcast_ref::<Fault>(), Some(Fault::Host(HostFault::Forgotten(_))));
+        // What the last write gave back does not count as room.
+        let has_reason = has_forgotten || ended_full && self.lack(CLOSED_AT).is_some();
+        if !has_reason {
+            return;
+        }
+        // The file may have been replaced by that of the next release.
+        let program =
+            std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+        let mut arguments = std::env::args_os();
+        let name = arguments.next().unwrap_or_else(|| program.clone().into());
+        let mut again = Command::new(program);
+        again.arg0(name).args(arguments);
+        match ended_full {
+            true => again.env(ENDED_FULL, "1"),
+            false => again.env_remove(ENDED_FULL),
+        };
+        // Only returns if it fails.
+        let error = again.exec();
+        tracing::error!(%error, "this node cannot begin again by itself");
+    }
+
+    /// What is missing on the first disk that has less than so many quarters of the least.
+    fn lack(&self, quarters: u64) -> Option<String> {
+        self.0.iter().find_map(|dir| {
+            let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(existing(dir))?;
+            let wanted = least(total_bytes) / 4 * quarters;
+            let missing = wanted.checked_sub(free_bytes).filter(|missing| *missing > 0)?;
+            Some(format!(
+                "there is no room on the disk with {}: {} MiB are missing",
+                dir.display(),
+                missing.div_ceil(MIB)
+            ))
+        })
+    }
+}
+
+/// Did something fail because the disk is full?
+#[must_use]
+pub fn is_lack_of_room(error: &anyhow::Error) -> bool {
+    let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
+    error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(is_full))
+}
+
+/// The folder itself may be made later.
+fn existing(dir: &Path) -> &Path {
+    dir.ancestors().find(|dir| dir.exists()).unwrap_or(dir)
+}
+
+/// What the envelopes in hand, their blocks and two checkpoints take, and no more than a small part of a small disk.
+fn least(total_bytes: u64) -> u64 {
+    (total_bytes / 20).min(512 * MIB)
+}
+
+const MIB: u64 = 1024 * 1024;
+
+/// In quarters of the least.
+const CLOSED_AT: u64 = 4;
+const REOPENED_AT: u64 = 5;
+const SHUT_AT: u64 = 2;
+const STARTED_AT: u64 = 1;
+
+/// Tells the process that begins again why it does.
+const ENDED_FULL: &str = "BFT_ORDERER_ENDED_FULL";
+
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One line in so many turns while the node waits.
+const SAID_EVERY: u64 = 60;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_is_a_small_part_of_any_disk() {
+        assert_eq!(least(100 * MIB), 5 * MIB);
+        assert_eq!(least(1 << 40), 512 * MIB);
+    }
+
+    #[test]
+    fn a_disk_that_lacks_room_is_named_with_how_much() {
+        let here = Disks(vec![std::env::temp_dir().join("not made yet")]);
+        let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(&std::env::temp_dir()).expect("a disk");
+        let lack = here.lack(free_bytes / (least(total_bytes) / 4) + 2).expect("more is wanted than there is");
+        assert!(lack.contains("not made yet") && lack.ends_with("MiB are missing"), "{lack}");
+        assert_eq!(here.lack(0), None);
+    }
+}

@@ -1,0 +1,64 @@
+//! The level of a group, and who keeps it from rising.
+
+use blockcutter::Level;
+use mod_smart::ReplicaId;
+use serde::{Deserialize, Serialize};
+
+use crate::channels::registrar::HostedGroup;
+
+/// Section `levels` holds one for each group at work.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct LevelReport {
+    /// Its id, hexadecimal.
+    pub(super) group: String,
+    level: u16,
+    /// The last level that this node can execute.
+    highest: u16,
+    members: Vec<MemberLevels>,
+}
+
+/// What a member has not said is missing.
+#[derive(Debug, Serialize, Deserialize)]
+struct MemberLevels {
+    id: u32,
+    highest: Option<u16>,
+    consented: Option<u16>,
+    release: Option<String>,
+    /// A number that must be equal there and here.
+    differs: Option<String>,
+}
+
+impl LevelReport {
+    pub(super) fn of(hosted: &HostedGroup) -> Self {
+        let host = &hosted.group.sessions;
+        let member = |(replica, consenter): (u16, &fabric_channel::Consenter)| {
+            let (levels, replica) = (host.keyring.levels(), ReplicaId(replica));
+            let (notice, release) = (levels.of(replica), levels.release_of(replica).map(|notice| notice.release));
+            let (highest, consented) = notice.map(|notice| (notice.highest.0, notice.consented().0)).unzip();
+            MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
+        };
+        let members = (0..).zip(host.group.consenters()).map(member).collect();
+        Self { group: hex::encode(hosted.id().0), level: host.judge.level().0, highest: Level::HIGHEST.0, members }
+    }
+}
+
+impl std::fmt::Display for LevelReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "level {}", self.level)?;
+        let lacks = |member: &MemberLevels| {
+            let why = match member.highest.zip(member.consented) {
+                None => "first release, or not heard",
+                Some((highest, _)) if highest <= self.level => "needs an upgrade",
+                Some((_, consented)) if consented <= self.level => "level not set",
+                Some(_) => return None,
+            };
+            Some(format!("node {} ({why})", member.id))
+        };
+        let lacking: Vec<_> = self.members.iter().filter_map(lacks).collect();
+        if self.level < self.highest && !lacking.is_empty() {
+            write!(f, "; level {} waits for {}", self.level + 1, lacking.join(", "))?;
+        }
+        let mut differing = self.members.iter().filter_map(|member| Some((member.id, member.differs.as_ref()?)));
+        differing.try_for_each(|(id, difference)| write!(f, "; node {id} differs: {difference}"))
+    }
+}

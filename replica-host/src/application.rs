@@ -1,0 +1,99 @@
+//! What an application implements to be replicated.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use mod_smart::{Answer, Decision, Digest, Event, Request, RequestId, Sealed, Tentative};
+use tokio::time::Instant;
+
+use crate::fault::HostFault;
+use crate::replica::task::ReplicaStanding;
+
+/// A deterministic state machine behind the total order.
+///
+/// One task owns it and calls one method at a time. Equal decisions must lead to equal snapshots on every replica.
+/// After a restart the decisions since the newest checkpoint are delivered again.
+pub trait Application: Send + 'static {
+    /// Why this replica cannot go on. The first such error stops it.
+    type Fault: From<HostFault> + std::error::Error + Send + Sync + 'static;
+
+    /// A local instruction, which takes effect between two decisions. `()` if there are none.
+    type Control: Send + 'static;
+
+    /// Executes the next decision.
+    fn deliver(&mut self, decision: Decision) -> impl Future<Output = Result<(), Self::Fault>> + Send;
+
+    /// The whole replicated state.
+    fn snapshot(&self) -> Bytes;
+
+    /// Replaces the state by a snapshot that a quorum has signed.
+    ///
+    /// # Errors
+    /// This version of the application cannot go on from that snapshot.
+    fn restore(&mut self, snapshot: Bytes) -> Result<(), Self::Fault>;
+
+    /// Makes durable what the decisions so far have produced outside the snapshot. The checkpoint is saved when the
+    /// future has completed, because recovery replays nothing before a checkpoint. Deliveries go on meanwhile.
+    fn flush(&self) -> BoxFuture<'static, Result<(), Self::Fault>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Executes a batch before its decision, on a copy of the state. Called only if [`mod_smart::Limits::tentative`].
+    fn deliver_tentatively(&mut self, _batch: &Tentative) -> impl Future<Output = Result<(), Self::Fault>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Drops what was executed tentatively and is not decided.
+    fn retract(&mut self) {}
+
+    /// The [`Event::HandOver`] that the last decision asked for, if any.
+    fn take_hand_over(&mut self) -> Option<Event> {
+        None
+    }
+
+    /// The body of a request without effect. A replica that lost its disk orders these to advance an idle group.
+    fn no_op(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    /// When [`Self::on_timer`] is due.
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Returns the bodies that this replica orders now as a client of its own. May be called before the deadline.
+    fn on_timer(&mut self) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    /// Follows a local instruction, and returns a body to order for it, if any.
+    fn on_control(&mut self, _control: Self::Control, _replica: &ReplicaStanding) -> Option<Bytes> {
+        None
+    }
+}
+
+/// Validates the requests that other members pass on, before the replica holds them. Runs in a pool of threads.
+pub trait Validator: Send + Sync + 'static {
+    /// Checks requests whose seals are verified.
+    ///
+    /// # Errors
+    /// The replica must not hold one of them, or not yet.
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection>;
+}
+
+/// Why a [`Validator`] does not accept requests.
+pub enum Rejection {
+    /// No correct member passes this on, so the sender is reported.
+    Malformed(String),
+    /// The state here does not permit it. The sender may be correct and at another point of the order.
+    NotPermitted(String),
+    /// It depends on a state that this replica has not reached. If the future yields `true`, it is validated again.
+    Early(BoxFuture<'static, bool>),
+}
+
+/// The way back to the clients that are connected to this replica.
+pub trait Clients: Debug + Send + Sync + 'static {
+    /// Tells a client whether its request is held. Must not block: a client that misses an answer asks again.
+    fn answer(&self, id: RequestId, digest: Digest, answer: Answer);
+}

@@ -1,0 +1,17 @@
+//! The keys of members and clients.
+//!
+//! The group's configuration pins one long-term key for each member ([`MemberKey`], [`PinnedKey`]). Votes are signed
+//! with a [`VoteKey`] derived from it, and a [`VoteBinding`] ties the two together. [`VoteKeys`] holds the verified
+//! bindings. A client is named by its own key ([`frontend`]).
+
+pub mod frontend;
+mod pinned;
+pub(crate) mod store;
+mod vote;
+mod vote_binding;
+mod vote_keys;
+
+pub use pinned::{MemberKey, PinnedKey};
+pub use vote::{VoteKey, VotePublicKey};
+pub use vote_binding::{BindingReject, VoteBinding};
+pub use vote_keys::{BindError, VoteKeys};

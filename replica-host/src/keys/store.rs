@@ -1,0 +1,80 @@
+//! The vote keys of a group's members, kept on the disk.
+//!
+//! Proofs in journals and checkpoints hold votes of members that may never come back. If all others restarted without their keys, nobody could
+//! verify these proofs, and no leader could be replaced. So a key is durable before the replica hears anything that it has verified.
+//!
+//! The file is a list of bindings. It needs no checksum: each is signed, and what does not verify is learnt from the others again.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use mod_smart::codec::{Reader, Writer};
+
+use crate::disk::{DirDisk, Disk as _, DiskError};
+use crate::keys::VoteKeys;
+use crate::keys::{BindError, VoteBinding};
+
+/// The file of one ordering group.
+#[derive(Debug)]
+pub(crate) struct VoteKeyStore {
+    folder: PathBuf,
+    keyring: Arc<VoteKeys>,
+    /// How many bindings the file holds. A keyring never loses one.
+    stored: AtomicUsize,
+    writing: Mutex<()>,
+}
+
+impl VoteKeyStore {
+    /// Gives the keyring what is kept in the folder of its group.
+    pub(crate) fn open(group: &Path, keyring: Arc<VoteKeys>) -> Result<Self, DiskError> {
+        let folder = group.join(FOLDER);
+        let disk = DirDisk::open(&folder)?;
+        if disk.list()?.iter().any(|name| name == FILE) {
+            let file = disk.open(FILE)?;
+            let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
+            file.read_at(0, &mut bytes)?;
+            let mut reader = Reader::new(bytes.into());
+            while let Ok(binding) = VoteBinding::decode(&mut reader) {
+                match keyring.bind(&binding) {
+                    Ok(()) | Err(BindError::Conflict(_)) => {}
+                    Err(error) => tracing::warn!(folder = %folder.display(), %error, "a stored vote key is damaged"),
+                }
+            }
+        }
+        // Written once more in every run: what was read may not have reached the disk.
+        Ok(Self { folder, keyring, stored: AtomicUsize::new(0), writing: Mutex::default() })
+    }
+
+    /// Makes what the keyring knows durable. Costs nothing if it is. False if the node is stopping.
+    pub(crate) async fn keep(self: &Arc<Self>) -> Result<bool, DiskError> {
+        if self.is_kept() {
+            return Ok(true);
+        }
+        let store = Arc::clone(self);
+        tokio::task::spawn_blocking(move || store.write().map(|()| true)).await.unwrap_or(Ok(false))
+    }
+
+    fn is_kept(&self) -> bool {
+        self.stored.load(Ordering::Acquire) >= self.keyring.binding_count()
+    }
+
+    fn write(&self) -> Result<(), DiskError> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_kept() {
+            return Ok(());
+        }
+        let (bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
+        bindings.iter().for_each(|binding| binding.encode(&mut writer));
+        DirDisk::open(&self.folder)?.replace(FILE, NEW, &writer.finish())?;
+        self.stored.store(bindings.len(), Ordering::Release);
+        Ok(())
+    }
+}
+
+const FOLDER: &str = "vote-keys";
+const FILE: &str = "bindings";
+const NEW: &str = "bindings.new";
+
+/// Two bindings for each member of the largest group take a small part of it.
+const FILE_BYTES_MAX: u64 = 1 << 20;

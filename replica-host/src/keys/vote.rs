@@ -1,0 +1,73 @@
+//! The key a replica signs its votes with: Ed25519, because every WRITE and ACCEPT is signed and verified by everybody.
+//!
+//! It is derived, not stored: the private key that the channel configuration pins gives the same vote key at every start
+//! and after a restore from the operator's backup, and changes exactly when the group does. Nobody who holds the vote
+//! key learns the private key it came from.
+
+use std::fmt;
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use mod_smart::{Signature, Signer};
+
+use super::pinned::MemberKey;
+use crate::stages::Stage;
+
+/// A vote key.
+pub struct VoteKey {
+    pair: Ed25519KeyPair,
+    public: VotePublicKey,
+}
+
+/// What verifies the votes of a replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct VotePublicKey(pub [u8; 32]);
+
+impl VoteKey {
+    /// The vote key of the owner of `pinned`. Give it the key by which the channel configuration knows this replica.
+    ///
+    /// # Panics
+    /// The system has no memory left.
+    #[must_use]
+    pub fn derive(pinned: &impl MemberKey) -> Self {
+        let seed = pinned.derive_secret(DOMAIN);
+        let pair = Ed25519KeyPair::from_seed_unchecked(&seed).expect("any 32 bytes are an Ed25519 seed");
+        let mut public = VotePublicKey([0; 32]);
+        public.0.copy_from_slice(pair.public_key().as_ref());
+        Self { pair, public }
+    }
+
+    /// What verifies it.
+    #[must_use]
+    pub const fn public(&self) -> VotePublicKey {
+        self.public
+    }
+}
+
+impl Signer for VoteKey {
+    fn sign(&self, message: &[u8]) -> Signature {
+        let mut signature = Signature([0; 64]);
+        signature.0.copy_from_slice(Stage::SignVote.within(|| self.pair.sign(message)).as_ref());
+        signature
+    }
+}
+
+impl fmt::Debug for VoteKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "VoteKey({})", self.public)
+    }
+}
+
+impl fmt::Display for VotePublicKey {
+    /// The first eight hexadecimal digits.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(&self.0[..4]))
+    }
+}
+
+impl fmt::Debug for VotePublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "VotePublicKey({self})")
+    }
+}
+
+const DOMAIN: &[u8] = b"orderer-node vote key 1";

@@ -1,0 +1,239 @@
+//! The verified vote keys of a group's members.
+//!
+//! A vote key enters by a binding under the member's pinned key. Reads take no lock.
+//!
+//! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each member another key, and
+//! a proof with its vote must hold at all of them, or correct replicas would refuse each other's STOPDATA. So both bindings are passed on, and
+//! whoever has them takes any signature as that replica's: it is one of the `f`, and could have signed anything.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use arc_swap::ArcSwap;
+use aws_lc_rs::signature::{ED25519, ParsedPublicKey};
+use mod_smart::{Client, GroupId, Keyring, ReplicaId, Signature};
+use tokio::sync::watch;
+
+use super::frontend::verify_frontend;
+use super::pinned::PinnedKey;
+use super::vote_binding::{BindingReject, VoteBinding};
+use crate::stages::Stage;
+
+/// The [`Keyring`] of one replica.
+pub struct VoteKeys {
+    group: GroupId,
+    pins: Vec<PinnedKey>,
+    votes: ArcSwap<Vec<Option<Arc<Bound>>>>,
+    /// Held while the vote keys are replaced, so that none is lost.
+    changing: Mutex<()>,
+    changes: watch::Sender<u64>,
+}
+
+struct Bound {
+    binding: VoteBinding,
+    key: ParsedPublicKey,
+    /// The binding of another key, which proves the replica faulty.
+    conflicting: Option<VoteBinding>,
+}
+
+impl Bound {
+    fn bindings(&self) -> impl Iterator<Item = &VoteBinding> {
+        [&self.binding].into_iter().chain(&self.conflicting)
+    }
+}
+
+/// Why a binding does not enter the keyring.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BindError {
+    /// The group has no such replica.
+    #[error("the group has no replica {0}")]
+    Unknown(ReplicaId),
+    /// The binding is not believed.
+    #[error(transparent)]
+    Reject(#[from] BindingReject),
+    /// The vote key is not one.
+    #[error("replica {0} binds bytes that are no Ed25519 key")]
+    Key(ReplicaId),
+    /// The replica has bound another vote key before; no correct replica does that.
+    #[error("replica {0} has bound two different vote keys")]
+    Conflict(ReplicaId),
+}
+
+impl VoteKeys {
+    /// No vote key is known yet. `pins` are the members' long-term keys, in the order of the view.
+    #[must_use]
+    pub fn new(group: GroupId, pins: Vec<PinnedKey>) -> Self {
+        let votes = ArcSwap::from_pointee(vec![None; pins.len()]);
+        Self { group, pins, votes, changing: Mutex::new(()), changes: watch::Sender::new(0) }
+    }
+
+    /// The ordering group it serves.
+    #[must_use]
+    pub const fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// Checks a binding and believes it from now on. Say it to the keyring as often as you hear it: what is known costs
+    /// nothing.
+    ///
+    /// # Errors
+    /// See [`BindError`]. Nothing changes then, but that the first conflict of a replica is remembered.
+    pub fn bind(&self, binding: &VoteBinding) -> Result<(), BindError> {
+        let replica = binding.replica;
+        let pinned = self.pins.get(replica.index()).ok_or(BindError::Unknown(replica))?;
+        if self.binding(replica).is_some_and(|known| known == *binding) {
+            return Ok(());
+        }
+        binding.verify(self.group, replica, pinned)?;
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut votes = Vec::clone(&self.votes.load());
+        let (conflicting, verdict) = match &votes[replica.index()] {
+            // Equal statements have different signatures, because ECDSA signatures are random.
+            Some(known) if known.binding.vote_key == binding.vote_key => return Ok(()),
+            Some(known) if known.conflicting.is_some() => return Err(BindError::Conflict(replica)),
+            Some(_) => (Some(binding.clone()), Err(BindError::Conflict(replica))),
+            None => (None, Ok(())),
+        };
+        let binding = self.binding(replica).unwrap_or_else(|| binding.clone());
+        let key = ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
+        votes[replica.index()] = Some(Arc::new(Bound { binding, key, conflicting }));
+        self.votes.store(Arc::new(votes));
+        self.changes.send_modify(|count| *count += 1);
+        verdict
+    }
+
+    /// The binding of this replica, if it is known.
+    #[must_use]
+    pub fn binding(&self, replica: ReplicaId) -> Option<VoteBinding> {
+        Some(self.votes.load().get(replica.index())?.as_ref()?.binding.clone())
+    }
+
+    /// All bindings that are known. They stand alone: others believe them whoever shows them, and so does a later run of
+    /// this node.
+    #[must_use]
+    pub fn bindings(&self) -> Vec<VoteBinding> {
+        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).cloned().collect()
+    }
+
+    /// How many these are.
+    pub(crate) fn binding_count(&self) -> usize {
+        self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
+    }
+
+    /// Has this replica bound two vote keys?
+    pub(crate) fn is_convicted(&self, replica: ReplicaId) -> bool {
+        self.votes.load().get(replica.index()).and_then(Option::as_ref).is_some_and(|bound| bound.conflicting.is_some())
+    }
+
+    /// Is the vote key of every member known?
+    pub(crate) fn knows_all(&self) -> bool {
+        self.votes.load().iter().all(Option::is_some)
+    }
+
+    /// Signals every change of [`Self::bindings`].
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+}
+
+impl Keyring for VoteKeys {
+    fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
+        let votes = self.votes.load();
+        let bound = votes.get(replica.index()).and_then(Option::as_ref);
+        bound.is_some_and(|bound| {
+            bound.conflicting.is_some()
+                || Stage::VerifyVote.within(|| bound.key.verify_sig(message, &signature.0)).is_ok()
+        })
+    }
+
+    fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
+        match client {
+            Client::Replica(replica) => self.verify_replica(replica, message, signature),
+            Client::Frontend(frontend) => Stage::VerifySeal.within(|| verify_frontend(frontend, message, signature)),
+        }
+    }
+}
+
+impl std::fmt::Debug for VoteKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "VoteKeys({}, {} replicas)", self.group, self.pins.len())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::Signer as _;
+
+    use super::*;
+    use crate::keys::VoteKey;
+    use crate::test_keys::{TestKey, pinned};
+
+    const GROUP: GroupId = GroupId([7; 32]);
+
+    fn keyring() -> (VoteKeys, Vec<TestKey>) {
+        let (keys, pins) = (0..2).map(|_| pinned()).unzip();
+        (VoteKeys::new(GROUP, pins), keys)
+    }
+
+    #[test]
+    fn votes_verify_once_the_vote_key_is_bound() {
+        let (keyring, keys) = keyring();
+        let vote_key = VoteKey::derive(&keys[1]);
+        let signature = vote_key.sign(b"vote");
+        assert!(!keyring.verify_replica(ReplicaId(1), b"vote", &signature));
+        let mut changes = keyring.changes();
+        let binding = VoteBinding::sign(GROUP, ReplicaId(1), &vote_key, &keys[1]);
+        keyring.bind(&binding).unwrap();
+        assert!(changes.has_changed().unwrap());
+        changes.mark_unchanged();
+        keyring.bind(&binding).unwrap();
+        keyring.bind(&VoteBinding::sign(GROUP, ReplicaId(1), &vote_key, &keys[1])).unwrap();
+        assert!(!changes.has_changed().unwrap(), "known already");
+        assert!(keyring.verify_replica(ReplicaId(1), b"vote", &signature));
+        assert!(keyring.verify_client(Client::Replica(ReplicaId(1)), b"vote", &signature));
+        assert!(!keyring.verify_replica(ReplicaId(1), b"another", &signature));
+        assert!(!keyring.verify_replica(ReplicaId(0), b"vote", &signature));
+        assert!(!keyring.verify_replica(ReplicaId(9), b"vote", &signature));
+        assert_eq!(keyring.bindings(), [binding]);
+    }
+
+    #[test]
+    fn a_second_vote_key_and_foreign_bindings_are_refused() {
+        let (keyring, keys) = keyring();
+        let (first, second) = (VoteKey::derive(&keys[0]), VoteKey::derive(&keys[1]));
+        keyring.bind(&VoteBinding::sign(GROUP, ReplicaId(0), &first, &keys[0])).unwrap();
+        let again = VoteBinding::sign(GROUP, ReplicaId(0), &second, &keys[0]);
+        assert_eq!(keyring.bind(&again), Err(BindError::Conflict(ReplicaId(0))));
+        let forged = VoteBinding::sign(GROUP, ReplicaId(1), &second, &keys[0]);
+        assert_eq!(keyring.bind(&forged), Err(BindError::Reject(BindingReject::Signature(ReplicaId(1)))));
+        let unknown = VoteBinding::sign(GROUP, ReplicaId(2), &second, &keys[1]);
+        assert_eq!(keyring.bind(&unknown), Err(BindError::Unknown(ReplicaId(2))));
+        let elsewhere = VoteBinding::sign(GroupId([8; 32]), ReplicaId(1), &second, &keys[1]);
+        assert_eq!(keyring.bind(&elsewhere), Err(BindError::Reject(BindingReject::Group(GroupId([8; 32])))));
+        assert!(keyring.verify_replica(ReplicaId(0), b"vote", &first.sign(b"vote")), "the first stays");
+    }
+
+    #[test]
+    fn what_one_member_took_from_a_replica_with_many_vote_keys_holds_at_the_others() {
+        let (first, keys) = keyring();
+        let members = [(); 3].map(|()| VoteKeys::new(GROUP, first.pins.clone()));
+        let vote_keys = [&keys[0], &keys[1], &keyring().1[0]].map(VoteKey::derive);
+        for (member, vote_key) in members.iter().zip(&vote_keys) {
+            member.bind(&VoteBinding::sign(GROUP, ReplicaId(0), vote_key, &keys[0])).unwrap();
+            member.bind(&VoteBinding::sign(GROUP, ReplicaId(1), &vote_keys[1], &keys[1])).unwrap();
+        }
+        let holds = |member: &VoteKeys, replica, key: &VoteKey| {
+            member.verify_replica(ReplicaId(replica), b"vote", &key.sign(b"vote"))
+        };
+        assert!(!holds(&members[0], 0, &vote_keys[1]));
+        // The last one hears of all keys from the second only.
+        for (teller, hearer) in [(&members[0], &members[1]), (&members[1], &members[2]), (&members[1], &first)] {
+            assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
+            assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));
+            assert!(!holds(hearer, 1, &vote_keys[0]), "nobody signs for a correct replica");
+            assert!(hearer.is_convicted(ReplicaId(0)) && !hearer.is_convicted(ReplicaId(1)));
+            assert_eq!(hearer.binding_count(), 3, "two are kept, however many there are");
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Hosts a Mod-SMaRt replica of any application.
+//!
+//! The protocol is in `mod-smart`, which performs no I/O. This crate gives it links between members, a journal,
+//! checkpoints and recovery. It names no Fabric type: the ordering service is one implementation of [`Application`],
+//! and `replica/tests.rs` has another, a counter.
+//!
+//! To host a replica, start a [`mesh::Mesh`] and pass it to [`replica::start`].
+#![forbid(unsafe_code)]
+
+mod application;
+pub mod checkpoint;
+pub mod disk;
+mod fault;
+pub mod journal;
+pub mod keys;
+pub mod log;
+pub mod mesh;
+pub mod net;
+pub mod replica;
+pub mod session_number;
+pub mod settings;
+pub mod stages;
+#[cfg(test)]
+mod test_keys;
+pub mod tls;
+pub mod work_pool;
+
+pub use application::{Application, Clients, Rejection, Validator};
+pub use fault::{Faults, HostFault};

@@ -1,0 +1,51 @@
+//! What members tell each other besides consensus messages and vote keys. The application decides what that is.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use mod_smart::ReplicaId;
+use mod_smart::codec::CodecError;
+use tokio::sync::watch;
+
+use crate::keys::frontend::Credential;
+use crate::net::framing::Frame;
+
+/// Credentials of clients, and notices about a member. `()` announces nothing and ignores what it receives.
+pub trait Announcements: Debug + Send + Sync + 'static {
+    /// The credentials to pass on. Each link sends one for each client, once.
+    fn credentials(&self) -> Vec<Credential> {
+        Vec::new()
+    }
+
+    /// Signals every change of [`Self::credentials`].
+    fn credential_changes(&self) -> Option<watch::Receiver<u64>> {
+        None
+    }
+
+    /// Takes a credential that a member has passed on.
+    ///
+    /// # Errors
+    /// Why it is refused. That is counted and logged, and the link stays.
+    fn on_credential(&self, _credential: &Credential) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Our notices, as frames of a kind from [`crate::net::framing::FIRST_NOTICE`] on. Each link sends those that have
+    /// changed with its next ping.
+    fn notices(&self, _me: ReplicaId) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    /// Takes a notice of another member. Returns a setting that must be equal at both and is not, for the log.
+    ///
+    /// # Errors
+    /// The notice is malformed, which closes the link. One of an unknown kind is no error.
+    fn on_notice(&self, _me: ReplicaId, _from: ReplicaId, _notice: Frame) -> Result<Option<String>, CodecError> {
+        Ok(None)
+    }
+
+    /// A member has dialled again and may run another release now, so its earlier notices are void.
+    fn forget_notices(&self, _from: ReplicaId) {}
+}
+
+impl Announcements for () {}

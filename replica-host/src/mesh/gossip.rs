@@ -1,0 +1,118 @@
+//! What a peer is told besides consensus: the frontends and vote keys in our keyring that it has not heard of on this
+//! connection.
+//!
+//! Of frontends only nodes of earlier versions need to hear, which believe nobody else. They take one credential for a
+//! frontend and object to a second, so one is told, whichever it is: any makes them believe what the frontend has sealed.
+//!
+//! The keyring is the one list. A link remembers what it has told and tells the difference, at its start and after each
+//! change, so nothing is queued, nothing is lost with a connection, and nothing is told twice over one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mod_smart::{FrontendId, ReplicaId};
+use tokio::sync::watch;
+
+use super::announcements::Announcements;
+use super::frame::MeshFrame;
+use crate::keys::VoteKeys;
+
+/// What one connection has told.
+#[derive(Debug)]
+pub(super) struct Gossip {
+    keyring: Arc<VoteKeys>,
+    announcements: Arc<dyn Announcements>,
+    changes: watch::Receiver<u64>,
+    credential_changes: Option<watch::Receiver<u64>>,
+    frontends: BTreeSet<FrontendId>,
+    ends: [ReplicaId; 2],
+    vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
+}
+
+impl Gossip {
+    /// Nothing told yet. The two ends of the link know their own bindings from the Hellos.
+    pub(super) fn new(keyring: Arc<VoteKeys>, announcements: Arc<dyn Announcements>, ends: [ReplicaId; 2]) -> Self {
+        let mut changes = keyring.changes();
+        changes.mark_changed();
+        let credential_changes = announcements.credential_changes();
+        Self {
+            keyring,
+            announcements,
+            changes,
+            credential_changes,
+            frontends: BTreeSet::new(),
+            ends,
+            vote_keys: BTreeSet::new(),
+        }
+    }
+
+    /// Waits until there may be something to tell, which is so at first. Cancel-safe.
+    pub(super) async fn changed(&mut self) {
+        let credentials = async { self.credential_changes.as_mut()?.changed().await.ok() };
+        tokio::select! {
+            Ok(()) = self.changes.changed() => {}
+            Some(()) = credentials => {}
+            // Unreachable while `keyring` is held.
+            else => std::future::pending().await,
+        }
+    }
+
+    /// The frames that tell the vote keys that have not been told. Cheap if there are none.
+    pub(super) fn new_vote_keys(&mut self) -> Vec<Bytes> {
+        if self.vote_keys.len() == self.keyring.binding_count() {
+            return Vec::new();
+        }
+        let mut new = self.keyring.bindings();
+        new.retain(|it| self.vote_keys.insert((it.replica, it.vote_key.0)) && !self.ends.contains(&it.replica));
+        new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
+    }
+
+    /// The frames that tell what has not been told.
+    pub(super) fn news(&mut self) -> Vec<Bytes> {
+        let mut frames = self.new_vote_keys();
+        let group = self.keyring.group();
+        let mut told = BTreeSet::new();
+        for credential in self.announcements.credentials() {
+            let is_first = told.insert(credential.frontend);
+            if is_first && !self.frontends.contains(&credential.frontend) {
+                frames.push(MeshFrame::Introduce { group, credential }.encode());
+            }
+        }
+        // Forgets those that are gone, so this set is no larger than the keyring's.
+        self.frontends = told;
+        frames
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use crate::mesh::tests::world::Introductions;
+    use crate::test_keys::certificate;
+    use mod_smart::GroupId;
+
+    use super::*;
+    use crate::keys::frontend::{Credential, FrontendKey};
+
+    const GROUP: GroupId = GroupId([7; 32]);
+
+    /// Nodes of earlier versions object to a second one.
+    #[test]
+    fn of_several_credentials_for_one_frontend_one_is_told() {
+        let (keyring, known) = (Arc::new(VoteKeys::new(GROUP, Vec::new())), Arc::new(Introductions::default()));
+        let mut gossip = Gossip::new(keyring, known.clone(), [ReplicaId(0), ReplicaId(1)]);
+        let (first, second) = (FrontendKey::generate().unwrap(), FrontendKey::generate().unwrap());
+        let admit = |key: &FrontendKey| {
+            let credential = Credential::issue(GROUP, key.id(), &certificate("somebody")).unwrap();
+            known.on_credential(&credential).unwrap();
+        };
+        admit(&first);
+        admit(&first);
+        assert_eq!(gossip.news().len(), 1);
+        admit(&first);
+        admit(&second);
+        assert_eq!(gossip.news().len(), 1);
+        assert!(gossip.news().is_empty());
+    }
+}

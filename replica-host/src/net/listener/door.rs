@@ -1,0 +1,114 @@
+//! Doors: where accepted connections of one protocol wait to be taken, with the bound on how many may be open.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rustls_pki_types::CertificateDer;
+use tokio::sync::mpsc;
+
+use super::Socket;
+use super::places::{Entrance, Owner, PlaceLimits, Places, Standing, Visitor};
+use crate::tls::Spki;
+
+/// A connection that came through a door.
+#[derive(Debug)]
+pub struct Accepted {
+    /// The bytes.
+    pub socket: Socket,
+    /// Who is at the other end, as far as IP knows.
+    pub peer: SocketAddr,
+    /// The chain the peer showed, its own certificate first; empty if it showed none. It holds the key of the first;
+    /// nothing else has been checked.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// What the door took the peer for when it gave it a place.
+    pub standing: Standing,
+}
+
+/// Says what the owner of a certificate is to this node.
+pub type Judge = dyn Fn(&CertificateDer<'static>) -> Standing + Send + Sync;
+
+/// Passes on connections of one protocol. Several listeners may share a door; clones are the same door.
+#[derive(Clone)]
+pub struct Door {
+    sender: mpsc::Sender<Accepted>,
+    places: Arc<Places>,
+    judge: Option<Arc<Judge>>,
+}
+
+/// The doors behind one listener. A protocol without a door is not served.
+#[derive(Clone, Debug, Default)]
+pub struct Doors {
+    /// gRPC: `AtomicBroadcast` and health.
+    pub grpc: Option<Door>,
+    /// Links of other replicas.
+    pub mesh: Option<Door>,
+    /// Sessions of frontends.
+    pub frontend: Option<Door>,
+}
+
+/// Makes a door that lets so many connections be open at once, and the end where they come out. So many may also wait to
+/// be taken, so whoever takes them is never what limits the listener. Connections are counted by address.
+#[must_use]
+pub fn door(connections_max: usize) -> (Door, mpsc::Receiver<Accepted>) {
+    door_with(PlaceLimits::of(connections_max), None)
+}
+
+/// Makes a door that asks `judge` about the certificate of each visitor before it gives it a place. Connections of those it knows are
+/// counted by key.
+#[must_use]
+pub fn judging_door(limits: PlaceLimits, judge: Arc<Judge>) -> (Door, mpsc::Receiver<Accepted>) {
+    door_with(limits, Some(judge))
+}
+
+fn door_with(limits: PlaceLimits, judge: Option<Arc<Judge>>) -> (Door, mpsc::Receiver<Accepted>) {
+    let (sender, receiver) = mpsc::channel(limits.connections_max.max(1));
+    (Door { sender, places: Places::new(limits), judge }, receiver)
+}
+
+impl Door {
+    /// A place among the open connections, and what the visitor is.
+    pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Standing) {
+        let (standing, owner) = match (&self.judge, certificates.first()) {
+            (None, _) => (Standing::Client, None),
+            (Some(_), None) => (Standing::Stranger, None),
+            (Some(judge), Some(certificate)) => match judge(certificate) {
+                Standing::Stranger => (Standing::Stranger, None),
+                known => (known, Spki::of_certificate(certificate).ok()),
+            },
+        };
+        let owner = owner.map_or_else(|| Owner::of_address(peer.ip()), Owner::Key);
+        (self.places.enter(Visitor { standing, owner }), standing)
+    }
+
+    /// Passes a connection on. It holds a place and there are as many slots as places, so only a taker that has gone away, or has taken
+    /// nothing for long, makes this fail.
+    pub(super) fn pass(&self, accepted: Accepted) -> bool {
+        self.sender.try_send(accepted).is_ok()
+    }
+}
+
+impl std::fmt::Debug for Door {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Door").field("places", &self.places).finish_non_exhaustive()
+    }
+}
+
+/// Most gRPC connections at once: applications and peers.
+pub const GRPC_CONNECTIONS_MAX: usize = 8192;
+
+/// Most mesh connections at once: a link per peer and group, and those that are being replaced.
+pub const MESH_CONNECTIONS_MAX: usize = 1024;
+
+/// Most frontend connections at once.
+pub const FRONTEND_CONNECTIONS_MAX: usize = 1024;
+
+/// Bounds of the door for frontends and readers of blocks.
+pub const FRONTEND_PLACES: PlaceLimits = PlaceLimits {
+    // They hear why they are refused, and leave.
+    strangers_max: 64,
+    // A frontend has one session for each group; several may share a certificate.
+    per_client_max: 128,
+    // A member reads blocks as well, over a few connections for each group.
+    per_member_max: FRONTEND_CONNECTIONS_MAX / 4,
+    ..PlaceLimits::of(FRONTEND_CONNECTIONS_MAX)
+};

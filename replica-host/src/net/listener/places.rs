@@ -1,0 +1,354 @@
+//! Who has a place among the open connections of a door, and who gives one up.
+//!
+//! A place is given once it is known who asks. Members of a group come before frontends that are let in, and these before strangers, who
+//! have a few places in which they are told why they are refused. When there is none, somebody of the lowest standing leaves: whoever has
+//! most connections gives one up, that on which nothing has come for longest. So nobody can keep others out by coming first or by coming
+//! often, and whoever comes again is not kept out by the connection he has lost.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use futures::task::AtomicWaker;
+
+use crate::tls::Spki;
+
+/// What a visitor is to this node, by the key that it has proved to own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// Nobody it knows.
+    Stranger,
+    /// Somebody who is served here.
+    Client,
+    /// A member of a group, or a consenter of a channel.
+    Member,
+}
+
+/// A visitor, as far as its connections are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Visitor {
+    pub(super) standing: Standing,
+    pub(super) owner: Owner,
+}
+
+/// Whose connections are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Owner {
+    /// Those of one key.
+    Key(Spki),
+    /// Those from one address, or from one network of IPv6, where a host has as many addresses as it likes.
+    Address(IpAddr),
+}
+
+/// Bounds of a door.
+#[derive(Clone, Copy, Debug)]
+pub struct PlaceLimits {
+    /// Connections that may be open.
+    pub connections_max: usize,
+    /// Those of strangers among them.
+    pub strangers_max: usize,
+    /// Those of one client among them.
+    pub per_client_max: usize,
+    /// Those of one member among them.
+    pub per_member_max: usize,
+    /// Where nobody has more connections than the newcomer, one is given up only if nothing has come on it for so long.
+    pub idle_after: Duration,
+}
+
+impl PlaceLimits {
+    /// So many connections, of whomever they are.
+    pub(super) const fn of(connections_max: usize) -> Self {
+        Self {
+            connections_max,
+            strangers_max: usize::MAX,
+            per_client_max: usize::MAX,
+            per_member_max: usize::MAX,
+            idle_after: IDLE_AFTER,
+        }
+    }
+}
+
+/// The places of a door.
+#[derive(Debug)]
+pub(super) struct Places {
+    limits: PlaceLimits,
+    taken: Mutex<BTreeMap<Visitor, Vec<Arc<Presence>>>>,
+}
+
+/// A place; it is free again when this is dropped.
+#[derive(Debug)]
+pub(super) struct Place {
+    places: Arc<Places>,
+    visitor: Visitor,
+    pub(super) presence: Arc<Presence>,
+}
+
+/// Whether a connection is alive, and whether it may stay.
+#[derive(Debug, Default)]
+pub(super) struct Presence {
+    /// When something came last, in milliseconds since the first connection of this process.
+    heard_ms: AtomicU64,
+    is_dismissed: AtomicBool,
+    /// Reading and writing may be done by two tasks.
+    reader: AtomicWaker,
+    writer: AtomicWaker,
+}
+
+/// What became of a newcomer.
+#[derive(Debug)]
+pub(super) enum Entrance {
+    /// It has a place that was free.
+    Free(Place),
+    /// It has the place of another.
+    InPlaceOfAnother(Place),
+    /// There is none for it.
+    Full,
+}
+
+impl Places {
+    pub(super) fn new(limits: PlaceLimits) -> Arc<Self> {
+        Arc::new(Self { limits, taken: Mutex::default() })
+    }
+
+    /// A place for a newcomer, if need be that of another.
+    pub(super) fn enter(self: &Arc<Self>, visitor: Visitor) -> Entrance {
+        let mut taken = self.lock();
+        let leaver = match self.who_leaves(&taken, &visitor) {
+            Leaver::Nobody => None,
+            Leaver::Of(owner) => Some(owner),
+            Leaver::NobodyCan => return Entrance::Full,
+        };
+        let has_left = leaver.is_some();
+        if let Some(owner) = leaver {
+            dismiss_idlest(&mut taken, &owner);
+        }
+        let presence = Arc::new(Presence::default());
+        presence.hear();
+        taken.entry(visitor.clone()).or_default().push(Arc::clone(&presence));
+        let place = Place { places: Arc::clone(self), visitor, presence };
+        if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
+    }
+
+    fn who_leaves(&self, taken: &BTreeMap<Visitor, Vec<Arc<Presence>>>, visitor: &Visitor) -> Leaver {
+        let own = taken.get(visitor).map_or(0, Vec::len);
+        let own_max = match visitor.standing {
+            Standing::Stranger => self.limits.strangers_max,
+            Standing::Client => self.limits.per_client_max,
+            Standing::Member => self.limits.per_member_max,
+        };
+        if own > 0 && own >= own_max {
+            return Leaver::Of(visitor.clone());
+        }
+        let strangers = taken.iter().filter(|(other, _)| other.standing == Standing::Stranger);
+        let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
+        let lacks_room = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
+        let is_one_too_many = visitor.standing == Standing::Stranger && strangers >= self.limits.strangers_max;
+        if !lacks_room && !is_one_too_many {
+            return Leaver::Nobody;
+        }
+        let Some(lowest) = taken.keys().next().map(|other| other.standing) else { return Leaver::NobodyCan };
+        // Members may lie, too: beyond the places that they need they are clients like others.
+        if lowest.min(visitor.standing) > Standing::Stranger
+            && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
+            && busiest.standing == Standing::Member
+            && places.len() > PREFERRED_PLACES_MAX
+        {
+            return Leaver::Of(if places.len() >= own + 2 { busiest } else { visitor }.clone());
+        }
+        if lowest > visitor.standing {
+            return Leaver::NobodyCan;
+        }
+        let of_lowest = || taken.iter().filter(|(other, _)| other.standing == lowest);
+        let Some((busiest, most)) = of_lowest().map(|(other, places)| (other, places.len())).max_by_key(|it| it.1)
+        else {
+            return Leaver::NobodyCan;
+        };
+        // One more or less must not be a reason to take places from each other for ever.
+        if lowest < visitor.standing || most >= own + 2 {
+            return Leaver::Of(busiest.clone());
+        }
+        let now = now_ms();
+        let idlest =
+            |places: &[Arc<Presence>]| places.iter().map(|presence| presence.idle(now)).max().unwrap_or_default();
+        let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == visitor);
+        let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
+        match idlest {
+            Some((other, idle)) if idle >= self.limits.idle_after => Leaver::Of(other.clone()),
+            _ => Leaver::NobodyCan,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Visitor, Vec<Arc<Presence>>>> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Who has to give up a place.
+enum Leaver {
+    Nobody,
+    Of(Visitor),
+    NobodyCan,
+}
+
+fn dismiss_idlest(taken: &mut BTreeMap<Visitor, Vec<Arc<Presence>>>, owner: &Visitor) {
+    let Some(places) = taken.get_mut(owner) else { return };
+    let now = now_ms();
+    let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
+    if let Some(at) = idlest {
+        places.remove(at).dismiss();
+    }
+    if places.is_empty() {
+        taken.remove(owner);
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut taken = self.places.lock();
+        let Some(places) = taken.get_mut(&self.visitor) else { return };
+        places.retain(|presence| !Arc::ptr_eq(presence, &self.presence));
+        if places.is_empty() {
+            taken.remove(&self.visitor);
+        }
+    }
+}
+
+impl Owner {
+    pub(super) fn of_address(address: IpAddr) -> Self {
+        Self::Address(match address.to_canonical() {
+            IpAddr::V6(long) => Ipv6Addr::from_bits(long.to_bits() & (u128::MAX << 64)).into(),
+            short @ IpAddr::V4(_) => short,
+        })
+    }
+}
+
+impl Presence {
+    /// Something has come.
+    pub(super) fn hear(&self) {
+        self.heard_ms.store(now_ms(), Ordering::Relaxed);
+    }
+
+    /// Has the place gone to another? If not, the task of `waker` learns when it does.
+    pub(super) fn is_dismissed(&self, half: Half, waker: &Waker) -> bool {
+        match half {
+            Half::Reading => self.reader.register(waker),
+            Half::Writing => self.writer.register(waker),
+        }
+        self.is_dismissed.load(Ordering::Acquire)
+    }
+
+    fn dismiss(&self) {
+        self.is_dismissed.store(true, Ordering::Release);
+        self.reader.wake();
+        self.writer.wake();
+    }
+
+    fn idle(&self, now_ms: u64) -> Duration {
+        Duration::from_millis(now_ms.saturating_sub(self.heard_ms.load(Ordering::Relaxed)))
+    }
+}
+
+/// Which half of a connection a task works on.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Half {
+    Reading,
+    Writing,
+}
+
+fn now_ms() -> u64 {
+    static BEGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
+    u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Places of one visitor for which its standing counts: a session and some readers for each of several groups.
+const PREFERRED_PLACES_MAX: usize = 32;
+
+/// Twice as long as a frontend is ever silent.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn visitor(standing: Standing, number: u8) -> Visitor {
+        let key = Spki::from_der(vec![number].into());
+        Visitor { standing, owner: Owner::Key(key) }
+    }
+
+    fn limits(idle_after: Duration) -> PlaceLimits {
+        PlaceLimits { connections_max: 4, strangers_max: 2, per_client_max: 3, per_member_max: 3, idle_after }
+    }
+
+    fn enter(places: &Arc<Places>, standing: Standing, number: u8) -> Option<Place> {
+        match places.enter(visitor(standing, number)) {
+            Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
+            Entrance::Full => None,
+        }
+    }
+
+    fn stays(place: &Place) -> bool {
+        !place.presence.is_dismissed(Half::Reading, Waker::noop())
+    }
+
+    #[test]
+    fn members_come_in_however_many_clients_are_here_and_clients_however_many_strangers() {
+        let places = Places::new(limits(Duration::MAX));
+        let strangers: Vec<_> = (0..5).map(|number| enter(&places, Standing::Stranger, number)).collect();
+        assert_eq!(strangers.iter().flatten().filter(|place| stays(place)).count(), 2, "few places are for them");
+        let clients: Vec<_> = (0..4).map(|number| enter(&places, Standing::Client, number).unwrap()).collect();
+        assert!(clients.iter().all(stays) && !strangers.iter().flatten().any(stays));
+        assert!(enter(&places, Standing::Stranger, 9).is_none() && enter(&places, Standing::Client, 9).is_none());
+        let members: Vec<_> = (0..4).map(|number| enter(&places, Standing::Member, number).unwrap()).collect();
+        assert!(members.iter().all(stays) && !clients.iter().any(stays));
+        drop(members);
+        assert!(matches!(places.enter(visitor(Standing::Stranger, 0)), Entrance::Free(_)));
+    }
+
+    #[test]
+    fn members_that_take_all_they_may_keep_no_frontend_out() {
+        let places = Places::new(crate::net::listener::FRONTEND_PLACES);
+        let crowd = || Vec::from_iter((0..1_100).map(|at| enter(&places, Standing::Member, (at % 5) as u8)));
+        let _before = crowd();
+        let frontend = enter(&places, Standing::Client, 9).unwrap();
+        let _after = crowd();
+        assert!(stays(&frontend));
+    }
+
+    #[test]
+    fn whoever_has_most_gives_one_up_and_the_newest_of_a_client_wins() {
+        let places = Places::new(limits(Duration::MAX));
+        let greedy: Vec<_> = (0..10).map(|_| enter(&places, Standing::Client, 0).unwrap()).collect();
+        assert_eq!(greedy.iter().map(stays).collect::<Vec<_>>(), [[false; 7].as_slice(), &[true; 3]].concat());
+        let others = [1, 2].map(|number| enter(&places, Standing::Client, number).unwrap());
+        assert!(others.iter().all(stays));
+        assert_eq!(greedy.iter().filter(|place| stays(place)).count(), 2);
+        assert!(enter(&places, Standing::Client, 0).is_none(), "it takes nothing from those who have less");
+    }
+
+    #[test]
+    fn among_equals_the_place_that_was_idle_for_longest_goes_to_the_newcomer() {
+        let places = Places::new(limits(Duration::from_millis(40)));
+        let early: Vec<_> = (0..4).map(|number| enter(&places, Standing::Client, number).unwrap()).collect();
+        assert!(enter(&places, Standing::Client, 9).is_none(), "they have only just come");
+        std::thread::sleep(Duration::from_millis(60));
+        for place in [&early[0], &early[1], &early[3]] {
+            place.presence.hear();
+        }
+        let newcomer = enter(&places, Standing::Client, 9).unwrap();
+        assert!(stays(&newcomer));
+        assert_eq!(early.iter().map(stays).collect::<Vec<_>>(), [true, true, false, true]);
+    }
+
+    #[test]
+    fn addresses_of_one_network_count_together() {
+        let owner = |text: &str| Owner::of_address(text.parse().unwrap());
+        assert_eq!(owner("2001:db8:1:2::1"), owner("2001:db8:1:2:ffff::7"));
+        assert_ne!(owner("2001:db8:1:2::1"), owner("2001:db8:1:3::1"));
+        assert_eq!(owner("::ffff:10.0.0.1"), owner("10.0.0.1"));
+        assert_ne!(owner("10.0.0.1"), owner("10.0.0.2"));
+    }
+}

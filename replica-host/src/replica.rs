@@ -1,0 +1,233 @@
+//! Runs one replica: recovery from checkpoint and journal, then the tasks around it.
+//!
+//! ```text
+//! mesh -> inbound pool -> replica task -> disk thread -> effects task -> application
+//!         clients --------^  ^------------ what it says to itself ---|
+//! ```
+//! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
+//! getting its own votes.
+
+mod checkpointing;
+pub mod clock;
+pub mod disk_thread;
+mod effects;
+mod inbound;
+pub mod misbehaviour;
+pub mod own_requests;
+pub mod own_votes;
+mod past;
+mod progress;
+mod recovery;
+pub mod serving;
+pub mod task;
+#[cfg(test)]
+mod tests;
+pub mod vote_arrivals;
+pub mod waiting_room;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use mod_smart::own_votes::Retreat;
+use mod_smart::{Event, InstanceId, Limits, ReplicaId, View};
+use tokio::sync::{mpsc, watch};
+
+use self::checkpointing::Checkpointing;
+use self::clock::Clock;
+use self::disk_thread::{DiskMetrics, DiskThread};
+use self::effects::{Inputs, Performer};
+use self::inbound::Inbound;
+use self::misbehaviour::MisbehaviourCounts;
+use self::own_requests::OwnRequests;
+use self::own_votes::{Forgetfulness, Memory};
+use self::progress::Progress;
+use self::recovery::{Recovery, Restored};
+use self::serving::{DamageSeen, Serving};
+use self::task::{Inbox, Outbox, ReplicaStanding};
+use self::vote_arrivals::VoteArrivals;
+use crate::application::{Application, Clients, Validator};
+use crate::checkpoint::CheckpointStore;
+use crate::fault::{Faults, HostFault};
+use crate::journal::Durability;
+use crate::keys::VoteKey;
+use crate::keys::store::VoteKeyStore;
+use crate::mesh::{MeshEvent, MeshHandle};
+use crate::session_number::session_of_now;
+use crate::stages::Stage;
+use crate::work_pool::WorkPool;
+
+/// What [`start`] needs besides the application, whose faults are of type `F`.
+pub struct ReplicaSetup<F> {
+    /// This replica's number in the view.
+    pub me: ReplicaId,
+    /// The members, their weights and their fault model.
+    pub view: View,
+    /// Bounds and timeouts of the protocol.
+    pub limits: Limits,
+    /// Checkpoints and the members' vote keys are stored below this folder.
+    pub dir: PathBuf,
+    /// The folder of the journal, which may be on a disk of its own.
+    pub journal_dir: PathBuf,
+    /// Whether the journal waits for the disk.
+    pub durability: Durability,
+    /// Signs votes and this replica's own requests.
+    pub vote_key: Arc<VoteKey>,
+    /// What [`crate::mesh::Mesh::start`] returned. The replica's tasks end when this mesh is closed.
+    pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
+    /// Validates the requests that other members pass on.
+    pub validator: Arc<dyn Validator>,
+    /// Gets the answers to requests.
+    pub clients: Arc<dyn Clients>,
+    /// The pool in which the caller verifies its clients' requests. Leader timeouts stretch while it is overloaded.
+    pub client_pool: WorkPool,
+    /// Verifies the members' messages. It needs threads of its own: a proposal that waits behind the requests of
+    /// clients makes a group slower the more it has to do.
+    pub member_pool: WorkPool,
+    /// Gets the first fault, after which the caller must stop.
+    pub faults: Faults<F>,
+}
+
+/// A running replica, whose application takes instructions of type `C`.
+#[derive(Debug)]
+pub struct ReplicaHandle<C> {
+    /// Takes the verified and validated requests of clients, as [`Event::Request`].
+    pub inbox: mpsc::Sender<Event>,
+    /// Leads to [`Application::on_control`].
+    pub control: mpsc::Sender<C>,
+    /// Regency, leader and progress.
+    pub status: watch::Receiver<ReplicaStanding>,
+    /// What other members did that no correct one does.
+    pub misbehaviour: Arc<MisbehaviourCounts>,
+    /// How late the votes of the others are.
+    pub vote_arrivals: Arc<VoteArrivals>,
+    /// Counters of the journal.
+    pub disk: Arc<DiskMetrics>,
+    /// The checkpoints on disk.
+    pub checkpoints: Arc<CheckpointStore>,
+    /// Damage found while the journal or a checkpoint was read for another member.
+    pub damage: Arc<DamageSeen>,
+}
+
+/// Recovers a replica and starts its tasks. `make` builds the application from a snapshot, or in its initial state; it
+/// is called again if the journal turns out to be damaged.
+///
+/// # Errors
+/// The disk fails, or what is on it belongs to another group or history; the text names the file. Damage is no error:
+/// the other members repair it.
+pub async fn start<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
+    let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
+    let clock = Clock::forgiving(vec![setup.client_pool, setup.member_pool.clone()]);
+    let (fetch_interval, forgetfulness) = (limits.fetch_interval, Forgetfulness::of(&dir));
+    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, durability, make };
+    let Restored { replica, application, journal, checkpoints, said, asked, votes } = recovery.run().await?;
+
+    let (decisions, truncator) = (journal.reader(), journal.truncator());
+    let (released, durable) = mpsc::channel(BATCHES_MAX);
+    let (disk_thread, batches) = DiskThread::start(journal, BATCHES_MAX, released, clock.clone())?;
+    let (inbox, outside) = mpsc::channel(INBOX_MAX);
+    let (own_sender, own) = mpsc::channel(OWN_MAX);
+    let (control, controls) = mpsc::channel(CONTROLS_MAX);
+    let (status_sender, status) = watch::channel(task::stand(&replica));
+    let handle = ReplicaHandle {
+        inbox,
+        control,
+        status,
+        misbehaviour: Arc::default(),
+        vote_arrivals: Arc::default(),
+        disk: disk_thread.metrics(),
+        checkpoints: Arc::new(checkpoints),
+        damage: Arc::default(),
+    };
+    tokio::spawn(report_disk(disk_thread, faults.clone()));
+
+    let (checkpoints, damage) = (&handle.checkpoints, Arc::clone(&handle.damage));
+    let checkpointing = Checkpointing::new(Arc::clone(checkpoints), truncator, own_sender.clone(), faults.clone());
+    asked.into_iter().for_each(|pending| checkpointing.save(pending));
+    let performer = Performer {
+        me,
+        vote_key: setup.vote_key,
+        mesh: mesh.clone(),
+        own: own_sender,
+        clients: setup.clients,
+        serving: Serving::new(
+            mesh.clone(),
+            decisions,
+            Arc::clone(checkpoints),
+            damage,
+            (clock.clone(), fetch_interval),
+        ),
+        checkpointing,
+        misbehaviour: Arc::clone(&handle.misbehaviour),
+        own_requests: OwnRequests::new(me, session_of_now()),
+        transferring: InstanceId(0),
+        progress: Progress::new(handle.status.clone()),
+        taken_over: 0,
+    };
+    // What was sent before the restart is sent again, before anything new.
+    for again in task::split(said).into_iter().flatten() {
+        batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
+    }
+    let (orphan_sender, orphans) = mpsc::channel(1);
+    let inputs = Inputs { durable, control: controls, orphans };
+    tokio::spawn(Stage::Perform.follow(perform(performer, application, inputs, faults.clone())));
+
+    let memory = Memory { votes, retreat: Retreat::new(me, view.clone()), forgetfulness, faults: faults.clone() };
+    let outbox = Outbox { batches, orphans: orphan_sender, memory };
+    let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
+    tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
+
+    let inbound = Inbound {
+        view,
+        mesh: mesh.clone(),
+        validator: setup.validator,
+        pool: setup.member_pool,
+        inbox: handle.inbox.clone(),
+        misbehaviour: Arc::clone(&handle.misbehaviour),
+        vote_arrivals: Arc::clone(&handle.vote_arrivals),
+        vote_keys: Arc::new(vote_keys),
+        faults,
+    };
+    tokio::spawn(mesh.until_closed(Stage::Intake.follow(Arc::new(inbound).run(events))));
+    Ok(handle)
+}
+
+/// The fault is reported before the queues close, so that it comes before the faults that follow from it.
+async fn perform<A: Application>(
+    mut performer: Performer<A>,
+    mut application: A,
+    mut inputs: Inputs<A::Control>,
+    faults: Faults<A::Fault>,
+) {
+    if let Err(fault) = performer.run(&mut application, &mut inputs).await {
+        faults.report(fault);
+    }
+}
+
+async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) {
+    if let Err(fault) = thread.stopped().await {
+        faults.report(HostFault::from(fault).into());
+    }
+}
+
+/// The folder of checkpoints, within [`ReplicaSetup::dir`].
+pub const CHECKPOINTS: &str = "checkpoints";
+
+/// Instructions that may wait for the application.
+const CONTROLS_MAX: usize = 16;
+
+/// Events that may wait for the replica.
+const INBOX_MAX: usize = 1024;
+
+/// What a replica may be waiting to hear from itself: for each open instance two votes in a regency, for each regency one
+/// STOPDATA, for each interval one checkpoint with its vote, and the requests of its own that its timers make, one for each
+/// channel. After a restart it hears its votes of all open instances again.
+const OWN_MAX: usize = 4096;
+
+/// Batches that may wait on either side of the disk.
+const BATCHES_MAX: usize = 64;

@@ -1,0 +1,140 @@
+//! Keeping what recovery starts from: checkpoints of our own, certificates, and states taken over from others.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use mod_smart::{Event, InstanceId, StableCheckpoint};
+use tokio::sync::mpsc;
+
+use crate::application::Application;
+use crate::checkpoint::{Checkpoint, CheckpointStore};
+use crate::fault::{Faults, HostFault};
+use crate::journal::Truncator;
+
+/// Keeps checkpoints and lets go of the journal before them. All of it happens beside the task.
+#[derive(Debug)]
+pub struct Checkpointing<F> {
+    checkpoints: Arc<CheckpointStore>,
+    truncator: Truncator,
+    /// Held by whoever saves a checkpoint of our own at the moment.
+    saving: Arc<tokio::sync::Mutex<()>>,
+    /// Where the replica hears what was done.
+    own: mpsc::Sender<Event>,
+    faults: Faults<F>,
+}
+
+/// A checkpoint that is taken and not yet saved.
+pub(super) struct PendingCheckpoint<F> {
+    pub checkpoint: Checkpoint,
+    /// See [`Application::flush`].
+    flushed: BoxFuture<'static, Result<(), F>>,
+}
+
+impl<F> PendingCheckpoint<F> {
+    /// Takes a snapshot of the application now, in its place in the order.
+    pub(super) fn now(instance: InstanceId, sessions: Bytes, application: &impl Application<Fault = F>) -> Self {
+        let checkpoint = Checkpoint { instance, sessions, application: application.snapshot() };
+        Self { checkpoint, flushed: application.flush() }
+    }
+}
+
+impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
+    /// Keeps in this store.
+    #[must_use]
+    pub fn new(
+        checkpoints: Arc<CheckpointStore>,
+        truncator: Truncator,
+        own: mpsc::Sender<Event>,
+        faults: Faults<F>,
+    ) -> Self {
+        Self { checkpoints, truncator, saving: Arc::default(), own, faults }
+    }
+
+    /// Can a checkpoint be taken now? While one is being saved the next is skipped: recovery starts from an older one then.
+    #[must_use]
+    pub fn is_free(&self) -> bool {
+        self.saving.try_lock().is_ok()
+    }
+
+    /// Makes a checkpoint of our own durable, once the application has flushed what came before it.
+    pub(super) fn save(&self, pending: PendingCheckpoint<F>) {
+        let Ok(saving) = Arc::clone(&self.saving).try_lock_owned() else { return };
+        let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
+        tokio::spawn(async move {
+            let PendingCheckpoint { checkpoint, flushed } = pending;
+            let instance = checkpoint.instance;
+            let flushed = tokio::select! {
+                flushed = flushed => flushed,
+                () = own.closed() => return,
+            };
+            if let Err(fault) = flushed {
+                return faults.report(fault);
+            }
+            if let Some(manifest) = blocking(move || Ok(store.save(&checkpoint)?), &faults).await {
+                tracing::debug!(%instance, "a checkpoint is durable");
+                drop(saving);
+                drop(own.send(Event::CheckpointTaken { instance, manifest }).await);
+            }
+        });
+    }
+
+    /// Keeps a certificate beside its state.
+    pub fn keep_stable(&self, stable: StableCheckpoint) {
+        let (store, faults) = (Arc::clone(&self.checkpoints), self.faults.clone());
+        tokio::spawn(async move {
+            let instance = stable.instance();
+            if blocking(move || Ok(store.keep_stable(&stable)?), &faults).await.is_some() {
+                tracing::debug!(%instance, "a checkpoint is stable");
+            }
+        });
+    }
+
+    /// Lets go of the journal before a mark.
+    pub fn truncate(&self, mark: InstanceId) {
+        let (truncator, faults) = (self.truncator.clone(), self.faults.clone());
+        tokio::spawn(async move {
+            if let Some(segments @ 1..) = blocking(move || Ok(truncator.truncate(mark)?), &faults).await {
+                tracing::debug!(%mark, segments, "the journal was truncated");
+            }
+        });
+    }
+
+    /// Lets the application continue from a state of others, in this place in the order: nothing is delivered until the
+    /// replica hears that it is durable. What a loss of power leaves behind is told in [`crate::checkpoint`].
+    ///
+    /// # Errors
+    /// The state is none, although a quorum signed it; or a ledger holds blocks of another history.
+    pub fn install(
+        &self,
+        stable: StableCheckpoint,
+        (sessions, snapshot): (Bytes, Bytes),
+        application: &mut impl Application<Fault = F>,
+    ) -> Result<(), F> {
+        let instance = stable.instance();
+        application.restore(snapshot.clone())?;
+        let checkpoint = Checkpoint { instance, sessions, application: snapshot };
+        let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
+        tokio::spawn(async move {
+            if blocking(move || Ok(store.install(&stable, &checkpoint)?), &faults).await.is_some() {
+                tracing::info!(%instance, "state transfer: done, this replica goes on from the state of the others");
+                drop(own.send(Event::StateInstalled(instance)).await);
+            }
+        });
+        Ok(())
+    }
+}
+
+/// Runs what blocks, and reports what goes wrong.
+async fn blocking<T: Send + 'static, F: From<HostFault>>(
+    work: impl FnOnce() -> Result<T, HostFault> + Send + 'static,
+    faults: &Faults<F>,
+) -> Option<T> {
+    let fault = match tokio::task::spawn_blocking(work).await {
+        Ok(Ok(done)) => return Some(done),
+        Ok(Err(fault)) => fault,
+        Err(_) => HostFault::Ended("checkpoint"),
+    };
+    faults.report(fault.into());
+    None
+}

@@ -1,0 +1,196 @@
+//! Performs the actions of a replica, in order, once the records before them are durable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{Action, Event, GroupId, InstanceId, Message, Misbehaviour, Recipients, ReplicaId, Request, Sealed};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::checkpointing::{Checkpointing, PendingCheckpoint};
+use super::misbehaviour::MisbehaviourCounts;
+use super::own_requests::OwnRequests;
+use super::progress::Progress;
+use super::serving::Serving;
+use crate::application::{Application, Clients};
+use crate::keys::VoteKey;
+use crate::mesh::MeshHandle;
+use crate::session_number::session_of_now;
+
+pub(super) struct Performer<A: Application> {
+    pub me: ReplicaId,
+    pub vote_key: Arc<VoteKey>,
+    pub mesh: MeshHandle,
+    /// Carries what the replica says to itself.
+    pub own: mpsc::Sender<Event>,
+    pub clients: Arc<dyn Clients>,
+    pub serving: Serving,
+    pub checkpointing: Checkpointing<A::Fault>,
+    pub misbehaviour: Arc<MisbehaviourCounts>,
+    pub own_requests: OwnRequests,
+    /// The newest checkpoint whose chunks were asked for.
+    pub transferring: InstanceId,
+    pub progress: Progress,
+    /// How many requests this replica has submitted in the place of their clients.
+    pub taken_over: u64,
+}
+
+pub(super) struct Inputs<C> {
+    /// Actions whose records the disk thread has made durable.
+    pub durable: mpsc::Receiver<Vec<Action>>,
+    pub control: mpsc::Receiver<C>,
+    /// Acknowledged requests whose sessions ended before they were ordered.
+    pub orphans: mpsc::Receiver<Sealed<Request>>,
+}
+
+/// How long after a request of ours it is sent again, if our own replica does not hold it.
+const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+impl<A: Application> Performer<A> {
+    /// Runs until the disk thread has ended.
+    pub(super) async fn run(&mut self, application: &mut A, inputs: &mut Inputs<A::Control>) -> Result<(), A::Fault> {
+        let mut ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+        loop {
+            let timer = self.progress.due().min(ask_again);
+            let timer = application.deadline().map_or(timer, |due| due.min(timer));
+            tokio::select! {
+                Some(control) = inputs.control.recv() => {
+                    if let Some(body) = application.on_control(control, &self.progress.status()) {
+                        self.request(body);
+                    }
+                }
+                actions = inputs.durable.recv() => {
+                    let Some(actions) = actions else { return Ok(()) };
+                    for action in actions {
+                        self.perform(action, application).await?;
+                    }
+                }
+                Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
+                () = tokio::time::sleep_until(timer) => {
+                    application.on_timer().into_iter().for_each(|body| self.request(body));
+                    if ask_again <= Instant::now() {
+                        // Our replica offers to the others what it holds.
+                        for request in self.own_requests.not_held() {
+                            self.tell_ourselves(Event::Request(request));
+                        }
+                        ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+                    }
+                    if self.progress.is_wanted() {
+                        self.request(application.no_op());
+                    }
+                }
+            }
+        }
+    }
+
+    async fn perform(&mut self, action: Action, application: &mut A) -> Result<(), A::Fault> {
+        match action {
+            Action::Persist(_) => unreachable!("records go to the disk thread before this"),
+            Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),
+            Action::Send(to, message) => self.send(to, message),
+            Action::Answer(id, digest, answer) => {
+                if self.own_requests.on_answer(id, answer) {
+                    self.begin_session();
+                }
+                self.clients.answer(id, digest, answer);
+            }
+            Action::Deliver(decision) => {
+                application.deliver(decision).await?;
+                if let Some(hand_over) = application.take_hand_over() {
+                    self.tell_ourselves(hand_over);
+                }
+            }
+            Action::DeliverTentatively(tentative) => application.deliver_tentatively(&tentative).await?,
+            Action::Retract => application.retract(),
+            Action::SendDecisions { to, from } => self.serving.send_decisions(to, from),
+            Action::SendChunk { to, instance, index } => self.serving.send_chunk(to, instance, index),
+            // A snapshot costs time, so it is taken only if it will be used.
+            Action::TakeCheckpoint { instance, sessions } if self.checkpointing.is_free() => {
+                self.checkpointing.save(PendingCheckpoint::now(instance, sessions, application));
+            }
+            Action::TakeCheckpoint { instance, .. } => {
+                tracing::debug!(%instance, "a checkpoint was left out: the one before it is still being saved");
+            }
+            Action::KeepStable(stable) => self.checkpointing.keep_stable(stable),
+            Action::Truncate(mark) => self.checkpointing.truncate(mark),
+            Action::InstallState { checkpoint, sessions, application: snapshot } => {
+                let instance = checkpoint.instance();
+                tracing::info!(%instance, bytes = snapshot.len(), "state transfer: the state has come in full");
+                self.checkpointing.install(checkpoint, (sessions, snapshot), application)?;
+            }
+            Action::Report(Misbehaviour { replica, kind }) => self.misbehaviour.note(replica, &kind.to_string()),
+        }
+        Ok(())
+    }
+
+    fn group(&self) -> GroupId {
+        self.mesh.group()
+    }
+
+    /// The mesh keeps its own bounds; what it drops is sent again when the receiver says where it stands. What we say to
+    /// ourselves goes the same way as what others say: as an event.
+    fn send(&mut self, to: Recipients, message: Message) {
+        if let Message::FetchChunk(instance, _) = message
+            && instance > self.transferring
+        {
+            self.transferring = instance;
+            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
+        }
+        match to {
+            Recipients::One(peer) if peer == self.me => {
+                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
+            }
+            Recipients::One(peer) => self.mesh.send(peer, &message.encode()),
+            Recipients::Others => self.mesh.send_others(&message.encode()),
+            Recipients::All => {
+                self.mesh.send_others(&message.encode());
+                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
+            }
+        }
+    }
+
+    /// The protocol bounds what a replica says to itself, so a full queue is a mistake of ours; its repair is the same as
+    /// after a loss.
+    fn tell_ourselves(&self, event: Event) {
+        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
+            tracing::error!("the replica does not hear itself: its own queue is full or closed");
+        }
+    }
+
+    /// Asks the group for something as a client of our own. A copy that is lost is offered again by the replica, in
+    /// whose pending requests it is.
+    fn request(&mut self, body: Bytes) {
+        let requests = self.own_requests.ask(self.group(), &*self.vote_key, body);
+        self.submit(requests);
+    }
+
+    /// A client was told that this is held, and its session ended before it was ordered.
+    fn take_over(&mut self, orphan: Sealed<Request>) {
+        self.taken_over += 1;
+        if self.taken_over.is_power_of_two() {
+            let id = orphan.value().id;
+            tracing::warn!(
+                count = self.taken_over,
+                "{id} was acknowledged, and its session ended before it was ordered, because too many were open: this node asks for it"
+            );
+        }
+        let requests = self.own_requests.take_over(self.group(), &*self.vote_key, &[orphan]);
+        self.submit(requests);
+    }
+
+    /// The group takes nothing more in the session of our own requests.
+    fn begin_session(&mut self) {
+        tracing::info!("the group has ended this node's own session as a client; a new one begins");
+        let requests = self.own_requests.begin_session(session_of_now(), self.group(), &*self.vote_key);
+        self.submit(requests);
+    }
+
+    fn submit(&mut self, requests: Vec<Sealed<Request>>) {
+        for request in requests {
+            // One by one: together they can be longer than a frame.
+            self.send(Recipients::Others, Message::Bodies(vec![request.clone()]));
+            self.tell_ourselves(Event::Request(request));
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Verifies the messages of other members in a pool of threads before the replica gets them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mod_smart::{Event, Message, Reject, ReplicaId, Sealed, View};
+use tokio::sync::mpsc;
+
+use super::misbehaviour::MisbehaviourCounts;
+use super::vote_arrivals::VoteArrivals;
+use super::waiting_room::WaitingRoom;
+use crate::application::{Rejection, Validator};
+use crate::fault::{Faults, HostFault};
+use crate::journal::JournalError;
+use crate::keys::store::VoteKeyStore;
+use crate::mesh::{MeshEvent, MeshHandle};
+use crate::stages::Stage;
+use crate::work_pool::WorkPool;
+
+pub(super) struct Inbound<F> {
+    pub view: View,
+    pub mesh: MeshHandle,
+    pub validator: Arc<dyn Validator>,
+    pub pool: WorkPool,
+    pub inbox: mpsc::Sender<Event>,
+    pub misbehaviour: Arc<MisbehaviourCounts>,
+    pub vote_arrivals: Arc<VoteArrivals>,
+    pub vote_keys: Arc<VoteKeyStore>,
+    pub faults: Faults<F>,
+}
+
+/// A message that is authentic, with the verdict on the requests in it.
+type Opened = (Sealed<Message>, Result<(), Rejection>);
+
+impl<F: From<HostFault> + Send + 'static> Inbound<F> {
+    /// Follows the mesh until it ends. While the pool is full this waits, and each peer waits in turn once it holds too
+    /// much of the mesh's credit.
+    pub(super) async fn run(self: Arc<Self>, mut events: mpsc::Receiver<MeshEvent>) {
+        let waiting: BTreeMap<_, _> = self.view.replicas().map(|peer| (peer, WaitingRoom::default())).collect();
+        while let Some(event) = events.recv().await {
+            match event {
+                MeshEvent::Connected(peer) => {
+                    tracing::info!(replica = %peer, "connected");
+                    drop(self.inbox.send(Event::Connected(peer)).await);
+                }
+                MeshEvent::Disconnected(peer) => tracing::info!(replica = %peer, "disconnected"),
+                MeshEvent::Frame { from, message, credit } => {
+                    let Some(permit) = self.pool.room().await else { return };
+                    let waiting = waiting.get(&from).cloned().unwrap_or_default();
+                    let receiving = Arc::clone(&self).receive(from, message, waiting, (permit, credit));
+                    tokio::spawn(Stage::Intake.follow(receiving));
+                }
+            }
+        }
+    }
+
+    /// `permits` are held until the replica has the message, or the message waits in the sender's own room.
+    async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, waiting: WaitingRoom, permits: impl Send) {
+        let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
+        let check = move || Stage::Decode.within(|| this.open(message, from));
+        let opened = if bytes <= CHECKED_AT_ONCE_BYTES_MAX { Some(check()) } else { self.pool.run(check).await };
+        match self.vote_keys.keep().await {
+            Ok(true) => {}
+            Ok(false) => return,
+            Err(error) => return self.faults.report(HostFault::Journal(JournalError::Disk(error)).into()),
+        }
+        // Any signature passes as that member's. The first release would refuse our proofs with such a vote in them.
+        if self.mesh.keyring().is_convicted(from) {
+            return self.misbehaviour.note(from, "two vote keys");
+        }
+        match opened {
+            Some(Ok((message, Ok(())))) => {
+                if let Message::Vote(signed) = message.value() {
+                    self.vote_arrivals.note(from, &signed.vote);
+                }
+                drop(self.inbox.send(Event::Message(message)).await);
+            }
+            Some(Ok((message, Err(Rejection::Early(is_reached))))) => {
+                // The state that it waits for may need other messages of this peer.
+                drop(permits);
+                if let Some(_place) = waiting.enter(bytes)
+                    && is_reached.await
+                {
+                    self.validate_again(message).await;
+                }
+            }
+            Some(Ok((_, Err(Rejection::NotPermitted(objection))))) => {
+                tracing::debug!(replica = %from, %objection, "bodies not taken");
+            }
+            Some(Ok((_, Err(Rejection::Malformed(reject))))) => {
+                self.misbehaviour.note(from, &format!("request body that no correct replica passes on: {reject}"));
+            }
+            Some(Err(Reject::Malformed(why))) => self.mesh.reject(from, &why.to_string()),
+            Some(Err(Reject::Signature | Reject::Certificate)) if !knew_all => {
+                tracing::debug!(replica = %from, "a message may hold votes of a member whose key is not known yet");
+            }
+            Some(Err(reject)) => self.misbehaviour.note(from, &format!("message with a {reject}")),
+            None => self.misbehaviour.note(from, "a message whose check panicked"),
+        }
+    }
+
+    fn open(&self, bytes: Bytes, sender: ReplicaId) -> Result<Opened, Reject> {
+        Sealed::<Message>::open(bytes, sender, &self.view, &**self.mesh.keyring()).map(|message| self.validate(message))
+    }
+
+    fn validate(&self, message: Sealed<Message>) -> Opened {
+        let verdict = match message.value() {
+            Message::Bodies(requests) => self.validator.validate(requests),
+            _ => Ok(()),
+        };
+        (message, verdict)
+    }
+
+    /// A message that fails again is dropped: the replica asks for the bodies that it still needs.
+    async fn validate_again(self: Arc<Self>, message: Sealed<Message>) {
+        let Some(_permit) = self.pool.room().await else { return };
+        let this = Arc::clone(&self);
+        if let Some((message, Ok(()))) = self.pool.run(move || this.validate(message)).await {
+            drop(self.inbox.send(Event::Message(message)).await);
+        }
+    }
+}
+
+/// Messages up to this length are checked where they are heard: there is room for two signatures in them, and to hand them
+/// to another thread and back costs as much as one.
+const CHECKED_AT_ONCE_BYTES_MAX: usize = 256;

@@ -1,0 +1,159 @@
+//! A second application on the host: a counter, replicated over real links and real files.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use mod_smart::{Answer, Client, Decision, Digest, Request, RequestId, Sealed, Sequence, SessionId};
+use tempfile::TempDir;
+
+use super::*;
+use crate::application::Rejection;
+use crate::keys::frontend::FrontendKey;
+use crate::mesh::tests::world::{GROUP, Node, World, until};
+
+/// Adds the one byte of each request. The test reads the sum through the same cell.
+struct Counter(Arc<AtomicU64>);
+
+impl Application for Counter {
+    type Fault = HostFault;
+    type Control = ();
+
+    async fn deliver(&mut self, decision: Decision) -> Result<(), HostFault> {
+        let bytes = decision.requests.iter().flat_map(|request| &request.value().body);
+        self.0.fetch_add(bytes.map(|byte| u64::from(*byte)).sum(), Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Bytes {
+        self.0.load(Ordering::SeqCst).to_be_bytes().to_vec().into()
+    }
+
+    fn restore(&mut self, snapshot: Bytes) -> Result<(), HostFault> {
+        self.0.store(u64::from_be_bytes(snapshot[..].try_into().unwrap()), Ordering::SeqCst);
+        Ok(())
+    }
+}
+
+struct OneByteAtMost;
+
+impl Validator for OneByteAtMost {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        let fits = requests.iter().all(|request| request.value().body.len() <= 1);
+        if fits { Ok(()) } else { Err(Rejection::Malformed("more than one byte".to_owned())) }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Held(Mutex<Vec<RequestId>>);
+
+impl Clients for Held {
+    fn answer(&self, id: RequestId, _: Digest, answer: Answer) {
+        self.0.lock().unwrap().extend((answer == Answer::Held).then_some(id));
+    }
+}
+
+struct Member {
+    replica: ReplicaHandle<()>,
+    sum: Arc<AtomicU64>,
+    held: Arc<Held>,
+    node: Node,
+}
+
+impl Member {
+    async fn start(world: &World, me: u16, dir: &TempDir) -> Self {
+        let mut node = world.start(me).await;
+        let events = std::mem::replace(&mut node.events, mpsc::channel(1).1);
+        let (sum, held) = (Arc::new(AtomicU64::new(0)), Arc::new(Held::default()));
+        let pool = WorkPool::start("test", 1, 64).unwrap();
+        let setup = ReplicaSetup {
+            me: ReplicaId(me),
+            view: View::flat(GROUP, 4).unwrap(),
+            limits: Limits { checkpoint_interval: 4, ..Limits::default() },
+            dir: dir.path().to_owned(),
+            journal_dir: dir.path().join("journal"),
+            durability: Durability::None,
+            vote_key: Arc::new(VoteKey::derive(&world.members[usize::from(me)].pinned)),
+            mesh: (node.mesh.clone(), events),
+            validator: Arc::new(OneByteAtMost),
+            clients: held.clone(),
+            client_pool: pool.clone(),
+            member_pool: pool,
+            faults: Faults::channel().0,
+        };
+        let make = |snapshot: Option<Bytes>| {
+            let mut counter = Counter(Arc::clone(&sum));
+            counter.restore(snapshot.unwrap_or(Bytes::from_static(&[0; 8])))?;
+            Ok(counter)
+        };
+        let replica = start(setup, make).await.unwrap();
+        Self { replica, sum, held, node }
+    }
+
+    /// The application is dropped when the last task that writes has ended.
+    async fn stop(self) {
+        self.node.mesh.close();
+        until(|| Arc::strong_count(&self.sum) == 1).await;
+    }
+
+    fn sum(&self) -> u64 {
+        self.sum.load(Ordering::SeqCst)
+    }
+}
+
+fn request(key: &FrontendKey, sequence: u64, body: &'static [u8]) -> Sealed<Request> {
+    let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(1), sequence: Sequence(sequence) };
+    Request { id, body: Bytes::from_static(body) }.seal(GROUP, key)
+}
+
+/// Adds 1 for each of these sequence numbers, each in an instance of its own.
+async fn count(members: &[Member], key: &FrontendKey, sequences: std::ops::RangeInclusive<u64>) {
+    for sequence in sequences {
+        for member in members {
+            member.replica.inbox.send(Event::Request(request(key, sequence, &[1]))).await.unwrap();
+        }
+        until(|| members.iter().all(|member| member.sum() == sequence)).await;
+    }
+}
+
+async fn group(world: &World) -> (Vec<Member>, Vec<TempDir>) {
+    let (mut members, dirs) = (Vec::new(), Vec::from_iter((0..4).map(|_| TempDir::new().unwrap())));
+    for (me, dir) in (0..).zip(&dirs) {
+        members.push(Member::start(world, me, dir).await);
+    }
+    until(|| members.iter().all(|member| !member.replica.status.borrow().is_silent)).await;
+    (members, dirs)
+}
+
+#[tokio::test]
+async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
+    let (world, key) = (World::new(4).await, FrontendKey::generate().unwrap());
+    let (mut members, dirs) = group(&world).await;
+    count(&members, &key, 1..=10).await;
+    assert!(members.iter().all(|member| !member.held.0.lock().unwrap().is_empty()));
+
+    members.pop().unwrap().stop().await;
+    let restarted = Member::start(&world, 3, &dirs[3]).await;
+    assert_eq!(restarted.sum(), 10, "from checkpoint and journal, before any link stands");
+    restarted.stop().await;
+
+    // The others cut their journals meanwhile, so only a snapshot helps the member with the empty disk.
+    count(&members, &key, 11..=30).await;
+    let empty = TempDir::new().unwrap();
+    members.push(Member::start(&world, 3, &empty).await);
+    until(|| members[3].sum() == 30).await;
+    count(&members, &key, 31..=32).await;
+    assert!(members.iter().all(|member| member.replica.misbehaviour.read().is_empty()));
+}
+
+#[tokio::test]
+async fn a_member_that_passes_on_an_invalid_request_is_reported() {
+    let (world, key) = (World::new(4).await, FrontendKey::generate().unwrap());
+    let (members, _dirs) = group(&world).await;
+    let invalid = mod_smart::Message::Bodies(vec![request(&key, 1, &[100, 100])]);
+    members[1].node.mesh.send(ReplicaId(0), &invalid.encode());
+    until(|| !members[0].replica.misbehaviour.read().is_empty()).await;
+    let what = "request body that no correct replica passes on: more than one byte".to_owned();
+    assert_eq!(members[0].replica.misbehaviour.read(), [(ReplicaId(1), what, 1)]);
+    count(&members, &key, 1..=2).await;
+}

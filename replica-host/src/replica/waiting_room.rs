@@ -1,0 +1,45 @@
+//! Bounds the requests of one sender that wait for a state which this replica has not reached.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Room for what one sender sent ahead of its time.
+#[derive(Clone, Debug)]
+pub struct WaitingRoom(Arc<Semaphore>);
+
+impl Default for WaitingRoom {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(WAITING_BYTES_MAX)))
+    }
+}
+
+impl WaitingRoom {
+    /// A place for so many bytes, if there is one. What is larger than the room may have all of it.
+    #[must_use]
+    pub fn enter(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let share = u32::try_from(bytes.clamp(1, WAITING_BYTES_MAX)).unwrap_or(u32::MAX);
+        Arc::clone(&self.0).try_acquire_many_owned(share).ok()
+    }
+}
+
+/// Bytes that one sender may have waiting here. What finds no room is sent again by a correct sender.
+const WAITING_BYTES_MAX: usize = 16 << 20;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sender_has_only_so_much_room_to_wait_in() {
+        let room = WaitingRoom::default();
+        let all = room.enter(usize::MAX).unwrap();
+        assert!(room.enter(1).is_none());
+        drop(all);
+        let half = room.enter(WAITING_BYTES_MAX / 2).unwrap();
+        assert!(room.enter(WAITING_BYTES_MAX).is_none());
+        assert!(room.enter(WAITING_BYTES_MAX / 2).is_some());
+        drop(half);
+    }
+}

@@ -1,0 +1,40 @@
+//! Numbers of a client's sessions, for frontends and for nodes as clients of their own.
+//!
+//! A session is numbered by the time at which it begins, so that it is above those of every earlier life. Nodes forget clients
+//! that are silent for long and then take nothing at or below their numbers, and nothing that lies far ahead. So whoever is told
+//! that its session has ended needs more than a clock: nodes name the lowest number that is open.
+
+use std::time::SystemTime;
+
+use mod_smart::SessionId;
+use mod_smart::limits::SESSION_LEAP_MAX;
+
+/// Why a client is shut out for as long as its group lives. Nodes of the first release took any number, and one at the end of the
+/// range leaves none above it.
+pub const NO_SESSION_LEFT: &str = "no session number is left in this ordering group";
+
+/// A number for a session that begins now: the microseconds since 1970, as long as the clock can be believed.
+#[must_use]
+pub fn session_of_now() -> SessionId {
+    session_at(SystemTime::now())
+}
+
+fn session_at(time: SystemTime) -> SessionId {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    SessionId(u64::try_from(since.as_micros()).unwrap_or(u64::MAX).min(SESSION_LEAP_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn no_clock_gives_a_number_that_nodes_refuse_for_lying_ahead() {
+        let after = |seconds| session_at(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        assert_eq!(after(1_700_000_000), SessionId(1_700_000_000_000_000));
+        assert_eq!(after(1 << 40), SessionId(SESSION_LEAP_MAX));
+        assert_eq!(session_at(SystemTime::UNIX_EPOCH - Duration::from_secs(1)), SessionId(0));
+    }
+}

@@ -1,0 +1,110 @@
+//! Pools for work that costs processor time: one checks what came from outside, so that only sealed values reach a
+//! replica; one signs blocks.
+//!
+//! Bounded twice: so many jobs may be under way, and so many threads work on them. Whoever waits for room stops reading
+//! its socket, which is how pressure reaches the sender. Clients, who decide themselves how much they send, have bounds of their own in
+//! bytes, and take turns ([`ClientWork`]).
+
+mod client;
+#[cfg(test)]
+mod tests;
+pub mod threads;
+mod turns;
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+pub use self::client::{
+    CLIENT_BYTES_MAX, CLIENTS_BYTES_MAX, ClientRoom, ClientWork, LARGE_FRAMES_MAX, ReadFrame, SMALL_BYTES_MAX, Seat,
+};
+use self::client::{Clients, JOB_BYTES_MIN};
+use self::threads::WorkThreads;
+use self::turns::Turns;
+use crate::tls::Spki;
+
+/// A fixed set of threads for work that costs microseconds to milliseconds of processor time.
+#[derive(Clone)]
+pub struct WorkPool {
+    threads: Arc<WorkThreads>,
+    room: Arc<Semaphore>,
+    turns: Arc<Mutex<Turns<Worker, Job>>>,
+    clients: Arc<Clients>,
+}
+
+/// For whom work is done: a client, or this node itself.
+type Worker = Option<Spki>;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Why there is no pool.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot start the {name} threads: {source}")]
+pub struct PoolError {
+    name: &'static str,
+    source: io::Error,
+}
+
+impl WorkPool {
+    /// Starts the threads. At most `jobs_max` jobs are under way or waiting at any time.
+    ///
+    /// # Errors
+    /// The system gives no threads.
+    pub fn start(name: &'static str, threads: usize, jobs_max: usize) -> Result<Self, PoolError> {
+        let threads = WorkThreads::start(name, threads).map_err(|source| PoolError { name, source })?;
+        let clients = Arc::new(Clients::new(threads.count()));
+        let (threads, room) = (Arc::new(threads), Arc::new(Semaphore::new(jobs_max)));
+        Ok(Self { threads, room, turns: Arc::default(), clients })
+    }
+
+    /// The owner of this key as a client of the pool.
+    #[must_use]
+    pub fn client(&self, owner: Spki) -> ClientWork {
+        ClientWork::new(self.clone(), owner)
+    }
+
+    /// For how long, all in all, its work was late: see [`WorkThreads::time_in_arrears`].
+    #[must_use]
+    pub fn time_in_arrears(&self) -> Duration {
+        self.threads.time_in_arrears()
+    }
+
+    /// Waits until one more job may be under way. The permit is held until its result has been handed on.
+    pub async fn room(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.room).acquire_owned().await.ok()
+    }
+
+    /// Runs a job on one of the threads. `None` if it panicked.
+    pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        self.run_in_turn(None, JOB_BYTES_MIN as u64, job).await
+    }
+
+    async fn run_in_turn<T: Send + 'static>(
+        &self,
+        worker: Worker,
+        cost: u64,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (done, result) = oneshot::channel();
+        // Nobody may wait any more when the result is there; then nobody wants it.
+        let job = Box::new(move || drop(done.send(job())));
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner).push(worker, cost, job);
+        let turns = Arc::clone(&self.turns);
+        self.threads.spawn(move || {
+            // As many come to look as there are jobs; whose is done is decided now.
+            let next = turns.lock().unwrap_or_else(PoisonError::into_inner).pop();
+            if let Some(job) = next {
+                job();
+            }
+        });
+        result.await.ok()
+    }
+}
+
+impl std::fmt::Debug for WorkPool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WorkPool").field("threads", &self.threads).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,228 @@
+//! What one client may have under way in a pool: the owner of a certificate, however many frontends and sessions it has.
+//!
+//! A client that sends more than is checked waits by itself: what it may have under way is bounded in bytes, and so is what all clients
+//! may have. Large frames wait for their turn before their bytes are read.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use mod_smart::{FrontendId, GroupId};
+use tokio::io::AsyncRead;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::WorkPool;
+use crate::net::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
+use crate::tls::Spki;
+
+/// The clients of a pool that have anything there.
+#[derive(Debug)]
+pub(super) struct Clients {
+    shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
+    /// Bytes that all of them may have under way.
+    room: Arc<Semaphore>,
+    /// Large jobs that may be worked on at a time: fewer than there are threads.
+    large: Arc<Semaphore>,
+    /// Large frames of all that are no members.
+    large_frames: Arc<Semaphore>,
+}
+
+/// What is one client's.
+#[derive(Debug)]
+struct Share {
+    room: Arc<Semaphore>,
+    large_frames: Arc<Semaphore>,
+    seats: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
+}
+
+/// A client of a pool.
+#[derive(Clone, Debug)]
+pub struct ClientWork {
+    pool: WorkPool,
+    owner: Spki,
+    share: Arc<Share>,
+    /// The turns for large frames that it shares with others, unless it is a member.
+    common_frames: Option<Arc<Semaphore>>,
+}
+
+/// Room for one job of a client; to be kept until its result has been handed on.
+#[derive(Debug)]
+pub struct ClientRoom {
+    pool: WorkPool,
+    owner: Spki,
+    bytes: usize,
+    _of_client: OwnedSemaphorePermit,
+    _of_all: OwnedSemaphorePermit,
+}
+
+/// The session of a frontend, until a later one takes its place.
+#[derive(Debug)]
+pub struct Seat {
+    share: Arc<Share>,
+    frontend: (GroupId, FrontendId),
+    taken: Arc<CancellationToken>,
+}
+
+/// A frame, and the client's turn to have a large one; to be kept until there is room for it.
+pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
+
+impl Clients {
+    /// Of a pool with so many threads.
+    pub(super) fn new(threads: usize) -> Self {
+        Self {
+            shares: Mutex::default(),
+            room: Arc::new(Semaphore::new(CLIENTS_BYTES_MAX)),
+            large: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
+            large_frames: Arc::new(Semaphore::new(COMMON_LARGE_FRAMES_MAX)),
+        }
+    }
+
+    fn share(&self, owner: &Spki) -> Arc<Share> {
+        let mut shares = lock(&self.shares);
+        if let Some(share) = shares.get(owner).and_then(Weak::upgrade) {
+            return share;
+        }
+        shares.retain(|_, share| share.strong_count() > 0);
+        let share = Arc::new(Share {
+            room: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
+            large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_MAX)),
+            seats: Mutex::default(),
+        });
+        shares.insert(owner.clone(), Arc::downgrade(&share));
+        share
+    }
+}
+
+impl ClientWork {
+    pub(super) fn new(pool: WorkPool, owner: Spki) -> Self {
+        let share = pool.clients.share(&owner);
+        let common_frames = Some(Arc::clone(&pool.clients.large_frames));
+        Self { pool, owner, share, common_frames }
+    }
+
+    /// Of a member of the group. There are few, so its large frames wait for nobody else's.
+    #[must_use]
+    pub fn of_member(self) -> Self {
+        Self { common_frames: None, ..self }
+    }
+
+    /// Waits until one more job with so many bytes may be under way.
+    pub async fn room(&self, bytes: usize) -> Option<ClientRoom> {
+        let charge = bytes.max(JOB_BYTES_MIN);
+        let wait_for = async |room: &Arc<Semaphore>, bytes_max: usize| {
+            Arc::clone(room).acquire_many_owned(charge.min(bytes_max) as u32).await.ok()
+        };
+        // First its own: who waits for itself takes nothing from others.
+        let of_client = wait_for(&self.share.room, CLIENT_BYTES_MAX).await?;
+        let of_all = wait_for(&self.pool.clients.room, CLIENTS_BYTES_MAX).await?;
+        let (pool, owner) = (self.pool.clone(), self.owner.clone());
+        Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all })
+    }
+
+    /// The next frame of a session. A client has few large ones in memory that wait for room, whatever number of sessions it has.
+    ///
+    /// # Errors
+    /// See [`FrameReader::read_frame`]; and a large frame that stands still.
+    pub async fn read_frame<R: AsyncRead + Unpin>(&self, reader: &mut FrameReader<R>) -> Result<ReadFrame, FrameError> {
+        reader.allow(SMALL_BYTES_MAX);
+        match reader.read_frame().await {
+            Err(FrameError::TooLong { .. }) => {}
+            read => return Ok((read?, None)),
+        }
+        // First its own, as with room.
+        let mut turn = Vec::new();
+        for turns in std::iter::once(&self.share.large_frames).chain(&self.common_frames) {
+            turn.extend(Arc::clone(turns).acquire_owned().await);
+        }
+        reader.allow(FRAME_BYTES_MAX);
+        Ok((read_while_it_goes_on(reader, STALLED_MAX).await?, Some(turn)))
+    }
+
+    /// Begins a session of a frontend. An earlier one ends: its connection was lost without our notice.
+    #[must_use]
+    pub fn sit(&self, group: GroupId, frontend: FrontendId) -> Seat {
+        let taken = Arc::new(CancellationToken::new());
+        if let Some(earlier) = lock(&self.share.seats).insert((group, frontend), Arc::clone(&taken)) {
+            earlier.cancel();
+        }
+        Seat { share: Arc::clone(&self.share), frontend: (group, frontend), taken }
+    }
+}
+
+impl ClientRoom {
+    /// Runs the job when it is this client's turn. `None` if it panicked.
+    pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let _turn = if self.bytes > SMALL_BYTES_MAX {
+            Some(Arc::clone(&self.pool.clients.large).acquire_owned().await.ok()?)
+        } else {
+            None
+        };
+        let cost = self.bytes.max(JOB_BYTES_MIN) as u64;
+        self.pool.run_in_turn(Some(self.owner.clone()), cost, job).await
+    }
+}
+
+impl Seat {
+    /// Waits until a later session of the same frontend has come.
+    pub async fn taken(&self) {
+        self.taken.cancelled().await;
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut seats = lock(&self.share.seats);
+        if seats.get(&self.frontend).is_some_and(|sitting| Arc::ptr_eq(sitting, &self.taken)) {
+            seats.remove(&self.frontend);
+        }
+    }
+}
+
+/// Reads a frame unless it stands still: a connection that was lost without our notice must not keep a turn for ever.
+pub(super) async fn read_while_it_goes_on<R: AsyncRead + Unpin>(
+    reader: &mut FrameReader<R>,
+    patience: Duration,
+) -> Result<Option<Frame>, FrameError> {
+    loop {
+        let before = reader.arrived_bytes();
+        if let Ok(read) = timeout(patience, reader.read_frame()).await {
+            return read;
+        }
+        if reader.arrived_bytes() < before + FRAME_STEP_BYTES {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the rest of a large frame does not come").into());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Bytes that one client may have under way; a larger job is taken alone. A correct frontend has sixteen requests of 1 MiB on their way.
+pub const CLIENT_BYTES_MAX: usize = 32 << 20;
+
+/// Bytes that all clients may have under way: two of the largest frames, and room for others beside them.
+pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
+
+/// A frame of more bytes is a single large envelope, if its sender is correct: bundles end at 1 MiB.
+pub const SMALL_BYTES_MAX: usize = 2 << 20;
+
+/// Large frames that a client may have in memory, unfinished or without room.
+pub const LARGE_FRAMES_MAX: usize = 2;
+
+/// The same for all clients that are no members: an organisation can issue as many certificates as it likes.
+pub(super) const COMMON_LARGE_FRAMES_MAX: usize = 8;
+
+/// A large frame goes on if so many bytes of it arrive.
+const FRAME_STEP_BYTES: usize = 256 << 10;
+
+/// What the smallest job counts for, so that the number of jobs is bounded as well.
+pub(super) const JOB_BYTES_MIN: usize = 64 << 10;
+
+/// A large frame of which nothing arrives for so long is given up.
+const STALLED_MAX: Duration = Duration::from_secs(15);
+
+const _: () = assert!(CLIENTS_BYTES_MAX > 2 * FRAME_BYTES_MAX);
