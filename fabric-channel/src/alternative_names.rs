@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-
-use crate::der;
-use crate::der_elements::Elements;
+use fabric_proto::der::{self, Elements};
 
 /// Names of the subject besides the distinguished one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Points in time in certificates and revocation lists, as Go reads them: in one form each, with an offset or `Z`.
 
-use crate::der_elements::Elements;
+use fabric_proto::der::Elements;
 
 /// The next element, a UTCTime or a GeneralizedTime, in seconds since the Unix epoch.
 pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {

@@ -12,14 +12,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fabric_proto::der::{self, Bits, Elements, number};
+use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
 use crate::asn1_time;
 use crate::certificate_extensions::{Extensions, read_frame};
-use crate::der;
-use crate::der_elements::{Bits, Elements, number};
 use crate::directory_name::DirectoryName;
-use crate::ecdsa_signature::EcdsaSignature;
 use crate::known_signatures;
 use crate::pem_block;
 use crate::public_key::{KeyAlgorithm, KeyError, PublicKey, SignatureAlgorithm, signature_algorithm_of};
@@ -264,7 +263,7 @@ impl Certificate {
         let KeyAlgorithm::Ecdsa(curve) = issuer.public_key().algorithm() else {
             return Ok(self.clone());
         };
-        let low = EcdsaSignature::parse(&self.0.signature)
+        let low = EcdsaSignature::parse_lenient(&self.0.signature)
             .and_then(|signature| signature.encode_low_s(curve))
             .ok_or_else(|| malformed("signature is not a DER encoded ECDSA signature"))?;
         if low[..] == self.0.signature[..] {

@@ -6,12 +6,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, number};
 
 use crate::alternative_names::AlternativeNames;
 use crate::certificate::{CertificateError, malformed};
 use crate::certificate_policies::CertificatePolicies;
-use crate::der;
-use crate::der_elements::{BOOLEAN, Elements, OCTET_STRING, number};
 use crate::directory_name::dotted;
 use crate::name_constraints::NameConstraints;
 

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use fabric_proto::der::{self, Elements, OBJECT_IDENTIFIER, number, shortest};
 
 use crate::certificate::Certificate;
-use crate::der;
-use crate::der_elements::{Elements, OBJECT_IDENTIFIER, number, shortest};
 
 /// What the extensions of one certificate say about policies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use fabric_proto::canonical;
 use fabric_proto::common::Envelope;
+use fabric_proto::wire::{self, push_content};
 use prost::Message as _;
 
 use crate::config_tree::{ConfigTree, Decoder, TreeError};
-use fabric_proto::wire::{self, push_content};
 
 /// The message `ConfigEnvelope`, its configuration kept without loss.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -7,15 +7,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fabric_proto::der::{self, Elements, number};
+use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
 use crate::asn1_time;
 use crate::certificate::Certificate;
 use crate::certificate_extensions::read_frame;
-use crate::der;
-use crate::der_elements::{Elements, number};
 use crate::directory_name::is_legible_in_list;
-use crate::ecdsa_signature::EcdsaSignature;
 use crate::pem_block;
 use crate::public_key::{SignatureAlgorithm, signature_algorithm_in_list};
 
@@ -64,7 +63,7 @@ impl RevocationList {
         let signature = parts.bits()?.right_aligned();
         // Fabric writes these anew, so whatever stands behind them plays no part.
         let signature = match signature_algorithm {
-            SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse(&signature)?.encode(),
+            SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse_lenient(&signature)?.encode(),
             _ => signature.into_owned(),
         };
         let mut fields = Elements::new(to_be_signed.content);

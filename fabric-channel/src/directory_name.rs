@@ -3,10 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
 
 use crate::asn1_time;
-use crate::der;
-use crate::der_elements::{BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
 
 /// A name, byte for byte and in parts.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,10 +4,11 @@
 //! one place that remembers that release's rules. It knows what certificate authorities issue; it does not know every malformed encoding that Go
 //! tolerates.
 
+use fabric_proto::ecdsa::Curve;
+
 use crate::certificate::Certificate;
 use crate::chain::CaTree;
 use crate::config::ChannelConfig;
-use crate::ecdsa_signature::Curve;
 use crate::identity::Identity;
 use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
 use crate::msp::Msp;

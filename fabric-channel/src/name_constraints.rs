@@ -1,10 +1,9 @@
 //! The names that a certificate authority may vouch for, as Go's chain builder understands them.
 
 use bytes::Bytes;
+use fabric_proto::der::{self, Elements};
 
 use crate::alternative_names::{AlternativeNames, ascii, is_domain};
-use crate::der;
-use crate::der_elements::Elements;
 use crate::networks::{Network, Networks};
 
 /// What an authority permits and excludes.

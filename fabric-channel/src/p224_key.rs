@@ -1,9 +1,8 @@
 //! Keys on the curve P-224, which the library of all other verifications does not know. Go does.
 
+use fabric_proto::ecdsa::EcdsaSignature;
 use p224::ecdsa::signature::hazmat::PrehashVerifier as _;
 use p224::ecdsa::{Signature, VerifyingKey};
-
-use crate::ecdsa_signature::EcdsaSignature;
 
 /// A key, ready to verify.
 #[derive(Clone, Debug)]

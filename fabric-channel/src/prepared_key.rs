@@ -18,10 +18,10 @@ use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::digest::Digest;
 use crrl::field::{GFp256 as FieldElement, ModInt256};
+use fabric_proto::ecdsa::EcdsaSignature;
 
 use self::multiples::Multiples;
 use self::point::{Point, Sum};
-use crate::ecdsa_signature::EcdsaSignature;
 
 /// A public key with multiples of its point.
 pub(crate) struct PreparedKey(Multiples);
@@ -149,6 +149,7 @@ const GENERATOR: Point = Point {
 mod tests {
     use aws_lc_rs::digest::SHA256;
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ParsedPublicKey};
+    use fabric_proto::der;
     use p256::elliptic_curve::PrimeField as _;
     use p256::elliptic_curve::ops::Reduce as _;
     use p256::elliptic_curve::point::DecompressPoint as _;
@@ -156,7 +157,6 @@ mod tests {
     use p256::{AffinePoint, FieldBytes, ProjectivePoint, Scalar};
 
     use super::*;
-    use crate::der;
 
     /// A signature without a private key: `s`, `r` and the point whose x is `r` determine whose it would be.
     fn signer(point: ProjectivePoint, [r, s, e]: [Scalar; 3]) -> Option<KeyOctets> {
@@ -171,7 +171,7 @@ mod tests {
         let digest = Digest::import_less_safe(&e.to_repr(), &SHA256).unwrap();
         let library = ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).unwrap();
         let expected = library.verify_digest_sig(&digest, &encoded).is_ok();
-        let claim = EcdsaSignature::parse(&encoded)
+        let claim = EcdsaSignature::parse_lenient(&encoded)
             .and_then(|signature| Claim::new(Arc::new(PreparedKey::new(key)), &digest, &signature));
         let is_good = claim.is_some_and(Claim::verify);
         assert_eq!(is_good, expected, "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");

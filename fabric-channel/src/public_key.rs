@@ -11,12 +11,11 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm};
 use bytes::Bytes;
+use fabric_proto::der::{self, Elements};
+use fabric_proto::ecdsa::{Curve, EcdsaSignature};
 use thiserror::Error;
 
-use crate::der;
-use crate::der_elements::Elements;
 use crate::directory_name::dotted;
-use crate::ecdsa_signature::{Curve, EcdsaSignature};
 use crate::frequent_keys::FrequentKey;
 use crate::p224_key::P224Key;
 use crate::prepared_key::{self, Claim};
@@ -210,7 +209,7 @@ impl PublicKey {
         let KeyAlgorithm::Ecdsa(curve) = self.0.algorithm else {
             return Ok(Verification::Done(good_or_wrong(key?.verify_sig(message, signature).is_ok())));
         };
-        let parsed = EcdsaSignature::parse(signature).ok_or(SignatureError::Malformed)?;
+        let parsed = EcdsaSignature::parse_lenient(signature).ok_or(SignatureError::Malformed)?;
         if !parsed.is_low_s(curve) {
             return Err(SignatureError::HighS);
         }
@@ -253,7 +252,7 @@ impl PublicKey {
         if let (Some(key), SignatureAlgorithm::Ecdsa(hash)) = (&self.0.p224, algorithm) {
             let digest = digest::digest(hash.algorithm(), to_be_signed);
             // Unlike in Fabric's own signatures, nothing may follow the two integers.
-            let parsed = EcdsaSignature::parse(signature).filter(|parsed| parsed.encode() == signature);
+            let parsed = EcdsaSignature::parse_strict(signature);
             return parsed.is_some_and(|parsed| key.verifies(digest.as_ref(), &parsed));
         }
         let kind = self.0.algorithm;

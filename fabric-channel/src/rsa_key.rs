@@ -1,7 +1,6 @@
 //! The two numbers of an RSA key. Go reads more keys than it verifies with, and more spellings of one than the library does.
 
-use crate::der;
-use crate::der_elements::{Elements, number};
+use fabric_proto::der::{self, Elements, number};
 
 /// Both numbers are positive.
 #[derive(Clone, Copy, Debug)]

@@ -5,10 +5,9 @@
 //! pass, but are never put into a block. Contract §3.6, Appendix C 10.
 
 use bytes::Bytes;
+use fabric_proto::wire;
 use fabric_proto::{block, canonical};
 use thiserror::Error;
-
-use fabric_proto::wire;
 
 /// Why peers refuse the data of a block.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -96,8 +96,9 @@ const OVERHEAD_BYTES_MAX: usize = 22;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use prost::Message as _;
+
+    use super::*;
     #[test]
     fn encoding_equals_the_generated_one() {
         for (payload, signature) in [(0, 0), (1, 0), (0, 1), (1, 1), (127, 128), (20_000, 70)] {

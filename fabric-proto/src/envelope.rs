@@ -156,8 +156,9 @@ fn decode_signature_header(bytes: Bytes) -> Result<SignatureHeader, EnvelopeErro
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use prost::Message as _;
+
+    use super::*;
     fn channel_header() -> ChannelHeader {
         ChannelHeader { r#type: HeaderType::EndorserTransaction.into(), channel_id: "ch1".into(), ..Default::default() }
     }

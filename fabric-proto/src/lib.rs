@@ -12,13 +12,14 @@
 
 pub mod block;
 pub mod canonical;
+pub mod der;
+pub mod ecdsa;
 pub mod go;
 pub mod low_s;
 pub mod metadata;
 pub mod wire;
 
 mod channel_id;
-mod der;
 mod envelope;
 
 pub use channel_id::{ChannelId, ChannelIdError};

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use fabric_proto::common::ConfigUpdateEnvelope;
+use fabric_proto::wire::push_content;
 use prost::Message as _;
 
 use super::compute::{NoDifference, UpdateSets, compute_update};
 use super::signed_update::SignedUpdate;
 use crate::bundle::Bundle;
 use crate::config_tree::ConfigTree;
-use fabric_proto::wire::push_content;
 
 /// An update with the channel it is for.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! Changing single fields of a marshalled message and leaving all others alone, known or not.
 
 use bytes::Bytes;
-
 use fabric_proto::wire::{self, Malformed, push_content, push_number};
 
 /// A message as the list of its fields.

@@ -5,6 +5,7 @@ use fabric_proto::common::{
     ChannelHeader, ConfigSignature, ConfigUpdateEnvelope, Header, HeaderType, Payload, SignatureHeader,
 };
 use fabric_proto::go;
+use fabric_proto::wire;
 use fabric_proto::{Envelope, canonical};
 use prost::Message as _;
 use prost_types::Timestamp;
@@ -12,7 +13,6 @@ use thiserror::Error;
 
 use crate::config_tree::{Decoder, Group, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
-use fabric_proto::wire;
 
 /// An update with the signatures of administrators.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,10 +4,10 @@
 //! numbers and texts are overwritten, its maps united, and of two map entries with one key the later one stands.
 
 use bytes::Bytes;
+use fabric_proto::wire::{self, Field, Malformed};
 
 use super::{ConfigTree, Group, PolicyBody, PolicyEntry, TreeError, Value};
 use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
-use fabric_proto::wire::{self, Field, Malformed};
 
 impl ConfigTree {
     /// Reads a marshalled `Config`.

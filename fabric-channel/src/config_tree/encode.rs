@@ -1,7 +1,8 @@
 //! Writing a tree: fields by number, maps sorted by key, unknown fields last.
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, UnknownFields, Value};
 use fabric_proto::wire::{push_bytes, push_content, push_number};
+
+use super::{ConfigTree, Group, PolicyBody, PolicyEntry, UnknownFields, Value};
 
 impl ConfigTree {
     /// The marshalled `Config`.

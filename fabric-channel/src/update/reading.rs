@@ -4,12 +4,12 @@ use bytes::Bytes;
 use fabric_proto::Envelope;
 use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, SignatureHeader};
 use fabric_proto::go;
+use fabric_proto::wire::{self, Field};
 
 use super::error::UpdateError;
 use crate::config_tree::{Decoder, Group, TreeError, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 use crate::msps::SignedData;
-use fabric_proto::wire::{self, Field};
 
 /// An update with its signatures, nothing of it checked.
 pub(super) struct Update {

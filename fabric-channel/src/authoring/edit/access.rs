@@ -1,12 +1,12 @@
 //! Access control lists: which policy governs which resource of a peer.
 
 use fabric_proto::protos::ApiResource;
+use fabric_proto::wire::push_content;
 use prost::Message as _;
 
 use super::{EditError, edit_value, group_mut};
 use crate::authoring::message::Fields;
 use crate::config_tree::ConfigTree;
-use fabric_proto::wire::push_content;
 
 /// Lets a policy govern a resource, for example `peer/Propose` by `/Channel/Application/Writers`.
 ///

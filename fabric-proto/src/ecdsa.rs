@@ -21,7 +21,7 @@ pub enum Curve {
 
 impl Curve {
     /// The order of the base point, big-endian.
-    fn order(self) -> &'static [u8] {
+    pub(crate) fn order(self) -> &'static [u8] {
         match self {
             Self::P224 => &ORDER_P224,
             Self::P256 => &ORDER_P256,
@@ -31,7 +31,7 @@ impl Curve {
     }
 
     /// `n - s`, as long as the order; `None` when `s` is not below the order.
-    fn complement(self, s: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn complement(self, s: &[u8]) -> Option<Vec<u8>> {
         let order = self.order();
         let padding = order.len().checked_sub(s.len())?;
         let mut difference = vec![0; order.len()];
@@ -48,22 +48,38 @@ impl Curve {
 
 /// A signature taken apart. Both integers are positive and carry no leading zeros.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct EcdsaSignature<'a> {
+pub struct EcdsaSignature<'a> {
     r: &'a [u8],
     s: &'a [u8],
 }
 
 impl<'a> EcdsaSignature<'a> {
-    /// Reads `SEQUENCE { r INTEGER, s INTEGER }`; `None` if it is malformed or an integer is not positive.
-    pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
+    /// Reads `SEQUENCE { r INTEGER, s INTEGER }` as Fabric does: ignores elements after `s` and bytes after the
+    /// sequence. `None` if it is malformed or an integer is not positive.
+    pub fn parse_lenient(der: &'a [u8]) -> Option<Self> {
+        Self::read(der).map(|(signature, _)| signature)
+    }
+
+    /// As [`Self::parse_lenient`], but nothing may follow `s` or the sequence.
+    pub fn parse_strict(der: &'a [u8]) -> Option<Self> {
+        Self::read(der).and_then(|(signature, is_exact)| is_exact.then_some(signature))
+    }
+
+    /// The signature, and whether it takes up the whole input.
+    fn read(der: &'a [u8]) -> Option<(Self, bool)> {
         let sequence = der::read_tagged(der, der::SEQUENCE)?;
-        let (r, rest) = read_positive(sequence.content)?;
-        let (s, _) = read_positive(rest)?;
-        Some(Self { r, s })
+        let (r, rest) = der::read_positive(sequence.content)?;
+        let (s, rest) = der::read_positive(rest)?;
+        Some((Self { r, s }, rest.is_empty() && sequence.rest.is_empty()))
+    }
+
+    /// True if both integers are below the order of the curve.
+    pub(crate) fn is_in_range(&self, curve: Curve) -> bool {
+        !is_at_most(curve.order(), self.r) && !is_at_most(curve.order(), self.s)
     }
 
     /// True when `s` is at most half the order of the curve.
-    pub(crate) fn is_low_s(&self, curve: Curve) -> bool {
+    pub fn is_low_s(&self, curve: Curve) -> bool {
         match curve.complement(self.s) {
             Some(other) => is_at_most(self.s, der::strip_leading_zeros(&other)),
             None => false,
@@ -71,7 +87,7 @@ impl<'a> EcdsaSignature<'a> {
     }
 
     /// Both integers with leading zeros; `None` if one is longer.
-    pub(crate) fn padded<const LENGTH: usize>(&self) -> Option<([u8; LENGTH], [u8; LENGTH])> {
+    pub fn padded<const LENGTH: usize>(&self) -> Option<([u8; LENGTH], [u8; LENGTH])> {
         let padded = |magnitude: &[u8]| {
             let mut octets = [0; LENGTH];
             octets[LENGTH.checked_sub(magnitude.len())?..].copy_from_slice(magnitude);
@@ -81,12 +97,12 @@ impl<'a> EcdsaSignature<'a> {
     }
 
     /// The signature in DER, as it stands.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         encode(self.r, self.s)
     }
 
     /// The signature in DER with the smaller of `s` and `n - s`; `None` when `s` is not below the order.
-    pub(crate) fn encode_low_s(&self, curve: Curve) -> Option<Vec<u8>> {
+    pub fn encode_low_s(&self, curve: Curve) -> Option<Vec<u8>> {
         if self.is_low_s(curve) {
             return Some(self.encode());
         }
@@ -94,25 +110,10 @@ impl<'a> EcdsaSignature<'a> {
     }
 }
 
-fn encode(r: &[u8], s: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(r: &[u8], s: &[u8]) -> Vec<u8> {
     let mut content = der::write_unsigned(r);
-    content.extend_from_slice(&der::write_unsigned(s));
+    der::push_unsigned(&mut content, s);
     der::write(der::SEQUENCE, &content)
-}
-
-/// The magnitude of a minimally encoded positive INTEGER, and what follows it.
-fn read_positive(input: &[u8]) -> Option<(&[u8], &[u8])> {
-    let integer = der::read_tagged(input, der::INTEGER)?;
-    let (&first, tail) = integer.content.split_first()?;
-    if first & 0x80 != 0 {
-        return None;
-    }
-    let has_needless_zero = first == 0 && tail.first().is_some_and(|next| next & 0x80 == 0);
-    if has_needless_zero {
-        return None;
-    }
-    let magnitude = der::strip_leading_zeros(integer.content);
-    (!magnitude.is_empty()).then_some((magnitude, integer.rest))
 }
 
 /// Compares two magnitudes without leading zeros.
@@ -158,15 +159,15 @@ mod tests {
             }
             for (s, is_low) in [(vec![1u8], true), (half.clone(), true)] {
                 let low = encode(&[5], &s);
-                let low = EcdsaSignature::parse(&low).unwrap();
+                let low = EcdsaSignature::parse_lenient(&low).unwrap();
                 assert_eq!(low.is_low_s(curve), is_low);
                 let high = encode(&[5], &curve.complement(low.s).unwrap());
-                let high = EcdsaSignature::parse(&high).unwrap();
+                let high = EcdsaSignature::parse_lenient(&high).unwrap();
                 assert!(!high.is_low_s(curve));
                 assert_eq!(high.encode_low_s(curve).unwrap(), low.encode());
             }
             let too_big = encode(&[5], order);
-            let equal = EcdsaSignature::parse(&too_big).unwrap();
+            let equal = EcdsaSignature::parse_lenient(&too_big).unwrap();
             // n - n is zero, which no signature may be turned into.
             assert!(!equal.is_low_s(curve));
         }
@@ -177,9 +178,13 @@ mod tests {
         let good = encode(&[1, 2], &[3]);
         let mut trailing = good.clone();
         trailing.push(9);
-        assert_eq!(EcdsaSignature::parse(&trailing).unwrap().encode(), good, "bytes after the structure are ignored");
+        assert_eq!(
+            EcdsaSignature::parse_lenient(&trailing).unwrap().encode(),
+            good,
+            "bytes after the structure are ignored"
+        );
         let third = der::write(der::SEQUENCE, &[&good[2..], &[0x02, 0x01, 0x07][..]].concat());
-        assert_eq!(EcdsaSignature::parse(&third).unwrap().encode(), good);
+        assert_eq!(EcdsaSignature::parse_lenient(&third).unwrap().encode(), good);
         for bad in [
             &[0x30, 0x06, 2, 1, 1, 2, 1, 0][..],
             &[0x30, 0x06, 2, 1, 0x81, 2, 1, 1],
@@ -188,7 +193,7 @@ mod tests {
             &[0x31, 0x06, 2, 1, 1, 2, 1, 1],
             &[],
         ] {
-            assert_eq!(EcdsaSignature::parse(bad), None, "{bad:02x?}");
+            assert_eq!(EcdsaSignature::parse_lenient(bad), None, "{bad:02x?}");
         }
     }
 }

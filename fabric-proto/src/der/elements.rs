@@ -5,62 +5,65 @@
 //! Revocation lists, parameters of RSA-PSS and certificates that are sanitised go through Go's older parser, `encoding/asn1`. Where that differs,
 //! a method's name begins with `older`.
 
-use crate::der::{self, Element};
+use crate::der::{self, BOOLEAN, Element, OBJECT_IDENTIFIER};
 
 /// What is left of the content of an element.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Elements<'a>(&'a [u8]);
+pub struct Elements<'a>(&'a [u8]);
 
 /// A bit string.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bits<'a> {
+pub struct Bits<'a> {
     octets: &'a [u8],
     unused: u8,
 }
 
 impl<'a> Elements<'a> {
-    pub(crate) const fn new(content: &'a [u8]) -> Self {
+    /// Starts reading at the front of `content`.
+    pub const fn new(content: &'a [u8]) -> Self {
         Self(content)
     }
 
-    pub(crate) const fn is_empty(self) -> bool {
+    /// True if no input is left.
+    pub const fn is_empty(self) -> bool {
         self.0.is_empty()
     }
 
     /// What is left, as it stands.
-    pub(crate) const fn rest(self) -> &'a [u8] {
+    pub const fn rest(self) -> &'a [u8] {
         self.0
     }
 
-    pub(crate) fn begins_with(self, tag: u8) -> bool {
+    /// True if the next element has this tag. Consumes nothing.
+    pub fn begins_with(self, tag: u8) -> bool {
         self.0.first() == Some(&tag)
     }
 
     /// The next element, whatever it is.
-    pub(crate) fn any(&mut self) -> Option<Element<'a>> {
+    pub fn any(&mut self) -> Option<Element<'a>> {
         let element = der::read(self.0)?;
         self.0 = element.rest;
         Some(element)
     }
 
     /// The next element, which has to be of this kind.
-    pub(crate) fn tagged(&mut self, tag: u8) -> Option<Element<'a>> {
+    pub fn tagged(&mut self, tag: u8) -> Option<Element<'a>> {
         self.any().filter(|element| element.tag == tag)
     }
 
     /// What is in the next element of this kind.
-    pub(crate) fn inside(&mut self, tag: u8) -> Option<Self> {
+    pub fn inside(&mut self, tag: u8) -> Option<Self> {
         self.tagged(tag).map(|element| Self(element.content))
     }
 
     /// What is in the next element, if it is of this kind. None if it is malformed.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
-    pub(crate) fn optional(&mut self, tag: u8) -> Option<Option<Self>> {
+    pub fn optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }
     }
 
     /// The whole next element, whose tag may have several octets.
-    pub(crate) fn older_any(&mut self) -> Option<&'a [u8]> {
+    pub fn older_any(&mut self) -> Option<&'a [u8]> {
         let (length, behind) = older_header(self.0)?;
         let (raw, rest) = self.0.split_at_checked(self.0.len() - behind.len() + length)?;
         self.0 = rest;
@@ -69,7 +72,7 @@ impl<'a> Elements<'a> {
 
     /// As [`Self::optional`], but the header of whatever stands there has to be readable.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
-    pub(crate) fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
+    pub fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if !self.is_empty() {
             older_header(self.0)?;
         }
@@ -79,7 +82,7 @@ impl<'a> Elements<'a> {
     /// What is in an optional element of the kind `inner` under the explicit tag `outer`. The outer length only has to be more than zero, and
     /// no header may be the last thing in the input, whatever its tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
-    pub(crate) fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
+    pub fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
         let Some(&tag) = self.0.first() else { return Some(None) };
         let (length, behind) = older_header(self.0)?;
         if behind.is_empty() || length == 0 && tag | CONSTRUCTED == outer {
@@ -97,11 +100,12 @@ impl<'a> Elements<'a> {
     }
 
     /// The octets of an integer in its shortest form.
-    pub(crate) fn integer(&mut self) -> Option<&'a [u8]> {
+    pub fn integer(&mut self) -> Option<&'a [u8]> {
         shortest(self.tagged(der::INTEGER)?.content)
     }
 
-    pub(crate) fn boolean(&mut self) -> Option<bool> {
+    /// Reads a BOOLEAN, whose content must be `0x00` or `0xff`.
+    pub fn boolean(&mut self) -> Option<bool> {
         match self.tagged(BOOLEAN)?.content {
             [0] => Some(false),
             [0xff] => Some(true),
@@ -109,19 +113,20 @@ impl<'a> Elements<'a> {
         }
     }
 
-    pub(crate) fn bits(&mut self) -> Option<Bits<'a>> {
+    /// Reads a BIT STRING, whose unused bits must be zero.
+    pub fn bits(&mut self) -> Option<Bits<'a>> {
         Bits::read(self.tagged(der::BIT_STRING)?.content)
     }
 
     /// The content of an object identifier.
-    pub(crate) fn oid(&mut self) -> Option<&'a [u8]> {
+    pub fn oid(&mut self) -> Option<&'a [u8]> {
         Some(self.tagged(OBJECT_IDENTIFIER)?.content).filter(|oid| is_oid(oid))
     }
 }
 
 impl<'a> Bits<'a> {
     /// Reads the content of a bit string.
-    pub(crate) fn read(content: &'a [u8]) -> Option<Self> {
+    pub fn read(content: &'a [u8]) -> Option<Self> {
         let (&unused, octets) = content.split_first()?;
         let is_padded_with_zeros = match octets.last() {
             Some(last) => unused < 8 && last.trailing_zeros() >= u32::from(unused),
@@ -131,7 +136,7 @@ impl<'a> Bits<'a> {
     }
 
     /// All octets, moved to the right as Go does it where some bits are unused.
-    pub(crate) fn right_aligned(self) -> std::borrow::Cow<'a, [u8]> {
+    pub fn right_aligned(self) -> std::borrow::Cow<'a, [u8]> {
         if self.unused == 0 || self.octets.is_empty() {
             return self.octets.into();
         }
@@ -142,7 +147,7 @@ impl<'a> Bits<'a> {
     }
 
     /// Is this bit set? Bits count from the left.
-    pub(crate) fn has(self, bit: usize) -> bool {
+    pub fn has(self, bit: usize) -> bool {
         self.octets.get(bit / 8).is_some_and(|octet| octet >> (7 - bit % 8) & 1 == 1)
     }
 }
@@ -159,7 +164,7 @@ fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
 }
 
 /// The content of an integer, if it could not be shorter.
-pub(crate) fn shortest(content: &[u8]) -> Option<&[u8]> {
+pub fn shortest(content: &[u8]) -> Option<&[u8]> {
     match content {
         [] | [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..] => None,
         _ => Some(content),
@@ -167,13 +172,13 @@ pub(crate) fn shortest(content: &[u8]) -> Option<&[u8]> {
 }
 
 /// An integer that fits.
-pub(crate) fn number(content: &[u8]) -> Option<i64> {
+pub fn number(content: &[u8]) -> Option<i64> {
     let sign = if content.first()? & 0x80 == 0 { 0 } else { -1 };
     (content.len() <= 8).then(|| content.iter().fold(sign, |sum, octet| sum << 8 | i64::from(*octet)))
 }
 
 /// Components of seven bits an octet, none longer than necessary or above 31 bits.
-pub(crate) fn is_oid(content: &[u8]) -> bool {
+fn is_oid(content: &[u8]) -> bool {
     let mut value: Option<u64> = None;
     for octet in content {
         if value.is_none() && *octet == 0x80 {
@@ -189,10 +194,6 @@ pub(crate) fn is_oid(content: &[u8]) -> bool {
 }
 
 const CONSTRUCTED: u8 = 0x20;
-pub(crate) const BOOLEAN: u8 = 0x01;
-pub(crate) const OCTET_STRING: u8 = 0x04;
-pub(crate) const OBJECT_IDENTIFIER: u8 = 0x06;
-pub(crate) const SET: u8 = 0x31;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
