@@ -15,18 +15,17 @@
 use std::fmt;
 
 use fabric_proto::common::SignatureHeader;
-use fabric_proto::go;
 use fabric_proto::msp::SerializedIdentity;
-use fabric_proto::{Envelope, EnvelopeError};
+use fabric_proto::{Envelope, EnvelopeError, go};
 use thiserror::Error;
 
-use crate::certificate::Certificate;
-use crate::config::{ChannelConfig, ConsensusState};
-use crate::identity::Identity;
+use crate::config::channel_config::{ChannelConfig, ConsensusState};
+use crate::keys::public_key::Verification;
 use crate::limits::SIGNATURES_TOGETHER_MAX;
-use crate::policy::Policy;
-use crate::policy_shortfall::Shortfall;
-use crate::public_key::Verification;
+use crate::msp::identity::Identity;
+use crate::policy::evaluation::Policy;
+use crate::policy::shortfall::Shortfall;
+use crate::x509::certificate::Certificate;
 
 /// Why an envelope is not taken. Texts are those of Fabric's orderer, which clients and tests look for.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

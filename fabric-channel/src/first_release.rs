@@ -6,14 +6,14 @@
 
 use fabric_proto::ecdsa::Curve;
 
-use crate::certificate::Certificate;
-use crate::chain::CaTree;
-use crate::config::ChannelConfig;
-use crate::identity::Identity;
+use crate::config::channel_config::ChannelConfig;
+use crate::keys::public_key::KeyAlgorithm;
 use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
-use crate::msp::Msp;
-use crate::public_key::KeyAlgorithm;
+use crate::msp::chain::CaTree;
+use crate::msp::identity::Identity;
+use crate::msp::provider::Msp;
 use crate::update::ProposedConfig;
+use crate::x509::certificate::Certificate;
 
 /// What the first release refused a certificate for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -15,26 +15,32 @@
 //! sign. Contract §2.3, §2.4, Appendix C 15 and 16.
 //!
 //! Left out: whether the result is a valid channel ([`crate::Bundle`]) and one an orderer can go on with
-//! ([`crate::config_change`]).
+//! ([`crate::update::config_change`]).
 
 mod algorithm;
 mod authorisation;
+pub(crate) mod bft_rules;
+pub mod config_change;
+pub mod config_transaction;
+pub mod consenter_set;
 mod element;
 mod error;
+pub(crate) mod maintenance;
+pub(crate) mod raft_rules;
 mod reading;
 mod result;
+pub(crate) mod transition;
 mod validation;
-
-pub use authorisation::{SignatureReport, Unauthorised, UnauthorisedElement};
-pub use element::{ElementKey, ElementKind};
-pub use error::{UpdateError, UpdateSet};
-pub use result::ProposedConfig;
-pub use validation::{ValidationError, validate};
 
 use fabric_proto::Envelope;
 
-use crate::bundle::Bundle;
+use crate::config::bundle::Bundle;
+pub use authorisation::{SignatureReport, Unauthorised, UnauthorisedElement};
+pub use element::{ElementKey, ElementKind};
+pub use error::{UpdateError, UpdateSet};
 use reading::Update;
+pub use result::ProposedConfig;
+pub use validation::{ValidationError, validate};
 
 /// Evaluates an update against the present configuration.
 ///

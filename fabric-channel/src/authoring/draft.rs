@@ -7,8 +7,8 @@ use prost::Message as _;
 
 use super::compute::{NoDifference, UpdateSets, compute_update};
 use super::signed_update::SignedUpdate;
-use crate::bundle::Bundle;
-use crate::config_tree::ConfigTree;
+use crate::config::bundle::Bundle;
+use crate::config::config_tree::ConfigTree;
 
 /// An update with the channel it is for.
 #[derive(Debug, Clone, PartialEq, Eq)]

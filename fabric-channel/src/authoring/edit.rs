@@ -6,11 +6,15 @@
 
 mod access;
 mod batch;
-mod bft_consenters;
 mod consenters;
 mod organization;
-mod raft_consenters;
 
+use bytes::Bytes;
+use thiserror::Error;
+
+use super::message::Fields;
+use crate::config::config_tree::{ConfigTree, Group, Value};
+use crate::x509::certificate::CertificateError;
 pub use access::{set_acl, unset_acl};
 pub use batch::BatchEdit;
 pub use consenters::{
@@ -20,13 +24,6 @@ pub use organization::{
     OrganizationSide, add_organization, application_organization, endpoints, orderer_organization, remove_organization,
     set_endpoints,
 };
-
-use bytes::Bytes;
-use thiserror::Error;
-
-use super::message::Fields;
-use crate::certificate::CertificateError;
-use crate::config_tree::{ConfigTree, Group, Value};
 
 /// Why an edit makes no sense.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -1,6 +1,6 @@
 //! Values and policies: elements without members, alike in all that matters when configurations are compared.
 
-use crate::config_tree::{PolicyEntry, Value};
+use crate::config::config_tree::{PolicyEntry, Value};
 
 /// A value or a policy.
 pub(super) trait Leaf: Clone + Default + PartialEq {

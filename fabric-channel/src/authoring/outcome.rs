@@ -12,13 +12,13 @@ use fabric_proto::common::{SignaturePolicyEnvelope, policy};
 use prost::Message as _;
 use thiserror::Error;
 
-use crate::block_policy::n_out_of;
-use crate::bundle::Bundle;
-use crate::config::ChannelConfig;
-use crate::config_change::{ChangeError, ConfigChange, OrderableError};
-use crate::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
-use crate::policy_tree::PolicyTree;
-use crate::raft_metadata::ExpiryCheck;
+use crate::config::bundle::Bundle;
+use crate::config::channel_config::ChannelConfig;
+use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
+use crate::policy::block_validation::n_out_of;
+use crate::policy::tree::PolicyTree;
+use crate::update::config_change::{ChangeError, ConfigChange, OrderableError};
+use crate::update::raft_rules::ExpiryCheck;
 use crate::update::{self, ElementKey};
 
 /// The result of an update whose signatures were not looked at.

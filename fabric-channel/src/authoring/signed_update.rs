@@ -4,14 +4,12 @@ use bytes::Bytes;
 use fabric_proto::common::{
     ChannelHeader, ConfigSignature, ConfigUpdateEnvelope, Header, HeaderType, Payload, SignatureHeader,
 };
-use fabric_proto::go;
-use fabric_proto::wire;
-use fabric_proto::{Envelope, canonical};
+use fabric_proto::{Envelope, canonical, go, wire};
 use prost::Message as _;
 use prost_types::Timestamp;
 use thiserror::Error;
 
-use crate::config_tree::{Decoder, Group, read_text};
+use crate::config::config_tree::{Decoder, Group, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 
 /// An update with the signatures of administrators.

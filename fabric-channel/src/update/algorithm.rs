@@ -6,9 +6,9 @@ use super::authorisation;
 use super::element::{Element, ElementKey, ElementKind, Elements, IllegalName, flatten};
 use super::error::{UpdateError, UpdateSet};
 use super::reading::Update;
-use crate::bundle::Bundle;
-use crate::config_tree::{Group, PolicyEntry, Value};
-use crate::names::illegal_part;
+use crate::config::bundle::Bundle;
+use crate::config::config_tree::{Group, PolicyEntry, Value};
+use crate::config::names::illegal_part;
 
 /// The root group of the next configuration, and the elements that the update changes.
 pub(super) fn apply(current: &Bundle, update: &Update) -> Result<(Group, Vec<ElementKey>), UpdateError> {

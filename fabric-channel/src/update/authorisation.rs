@@ -9,12 +9,12 @@ use std::sync::Arc;
 use super::element::{Element, ElementKey, Elements};
 use super::error::UpdateError;
 use super::reading::Signatures;
-use crate::bundle::Bundle;
-use crate::identity::Identity;
+use crate::config::bundle::Bundle;
 use crate::limits::UNAUTHORISED_SHOWN_MAX;
-use crate::msps::{Msps, SignedData};
-use crate::policy::Policy;
-use crate::policy_shortfall::Shortfall;
+use crate::msp::identity::Identity;
+use crate::msp::manager::{Msps, SignedData};
+use crate::policy::evaluation::Policy;
+use crate::policy::shortfall::Shortfall;
 
 /// Which elements an update may not change, and what its signatures are worth.
 #[derive(Debug, Clone, PartialEq, Eq)]

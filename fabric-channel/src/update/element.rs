@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config_tree::{Group, PolicyEntry, Value};
-use crate::names::is_legal_name;
+use crate::config::config_tree::{Group, PolicyEntry, Value};
+use crate::config::names::is_legal_name;
 
 /// What an element is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,15 +1,14 @@
 //! From a CONFIG_UPDATE envelope to the update in it.
 
 use bytes::Bytes;
-use fabric_proto::Envelope;
 use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, SignatureHeader};
-use fabric_proto::go;
 use fabric_proto::wire::{self, Field};
+use fabric_proto::{Envelope, go};
 
 use super::error::UpdateError;
-use crate::config_tree::{Decoder, Group, TreeError, read_text};
+use crate::config::config_tree::{Decoder, Group, TreeError, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
-use crate::msps::SignedData;
+use crate::msp::manager::SignedData;
 
 /// An update with its signatures, nothing of it checked.
 pub(super) struct Update {

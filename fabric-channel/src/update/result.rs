@@ -5,10 +5,10 @@ use fabric_proto::{Envelope, canonical, common, go};
 
 use super::element::ElementKey;
 use super::reading::Update;
-use crate::bundle::Bundle;
-use crate::certificate::Certificate;
-use crate::config_content::ConfigContent;
-use crate::config_tree::{ConfigTree, Group};
+use crate::config::bundle::Bundle;
+use crate::config::config_tree::{ConfigTree, Group};
+use crate::config::content::ConfigContent;
+use crate::x509::certificate::Certificate;
 
 /// The configuration that an authorised update leads to. Not yet known to be a valid channel.
 #[derive(Debug, Clone)]

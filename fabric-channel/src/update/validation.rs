@@ -5,8 +5,8 @@ use thiserror::Error;
 
 use super::error::UpdateError;
 use super::propose;
-use crate::bundle::Bundle;
-use crate::config_content::ConfigContent;
+use crate::config::bundle::Bundle;
+use crate::config::content::ConfigContent;
 
 /// Why peers refuse a CONFIG transaction; they stop at it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

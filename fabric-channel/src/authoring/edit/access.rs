@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use super::{EditError, edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config_tree::ConfigTree;
+use crate::config::config_tree::ConfigTree;
 
 /// Lets a policy govern a resource, for example `peer/Propose` by `/Channel/Application/Writers`.
 ///

@@ -1,7 +1,7 @@
 //! How blocks are cut.
 
 use super::{EditError, edit_value, group_mut};
-use crate::config_tree::ConfigTree;
+use crate::config::config_tree::ConfigTree;
 
 /// New limits; what is absent stays.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,13 +1,16 @@
 //! The replicas of a channel, on either consensus type.
 
+mod bft;
+mod raft;
+
 use std::fmt;
 
 use bytes::Bytes;
 use fabric_proto::go;
 use fabric_proto::orderer::ConsensusType;
 
-use super::{EditError, bft_consenters, raft_consenters};
-use crate::config_tree::ConfigTree;
+use super::EditError;
+use crate::config::config_tree::ConfigTree;
 
 /// One replica to come.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,8 +63,8 @@ pub enum ConsenterSelector {
 /// [`EditError`].
 pub fn add_consenter(tree: &mut ConfigTree, consenter: &NewConsenter) -> Result<(), EditError> {
     match consensus_type(tree)? {
-        Kind::Bft => bft_consenters::add(tree, consenter),
-        Kind::EtcdRaft => raft_consenters::add(tree, consenter),
+        Kind::Bft => bft::add(tree, consenter),
+        Kind::EtcdRaft => raft::add(tree, consenter),
     }
 }
 
@@ -71,8 +74,8 @@ pub fn add_consenter(tree: &mut ConfigTree, consenter: &NewConsenter) -> Result<
 /// [`EditError`].
 pub fn remove_consenter(tree: &mut ConfigTree, which: &ConsenterSelector) -> Result<(), EditError> {
     match consensus_type(tree)? {
-        Kind::Bft => bft_consenters::remove(tree, which),
-        Kind::EtcdRaft => raft_consenters::remove(tree, which),
+        Kind::Bft => bft::remove(tree, which),
+        Kind::EtcdRaft => raft::remove(tree, which),
     }
 }
 
@@ -87,8 +90,8 @@ pub fn replace_consenter(
     edit: &ConsenterEdit,
 ) -> Result<(), EditError> {
     match consensus_type(tree)? {
-        Kind::Bft => bft_consenters::replace(tree, which, edit),
-        Kind::EtcdRaft => raft_consenters::replace(tree, which, edit),
+        Kind::Bft => bft::replace(tree, which, edit),
+        Kind::EtcdRaft => raft::replace(tree, which, edit),
     }
 }
 

@@ -9,8 +9,8 @@ use fabric_proto::protos::{AnchorPeer, AnchorPeers};
 use prost::Message;
 
 use super::{ADMINS, EditError, edit_value, group_mut, path_of};
-use crate::config_tree::{ConfigTree, Group};
-use crate::genesis_organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
+use crate::config::config_tree::{ConfigTree, Group};
+use crate::genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 
 /// On which side of a channel an organization stands. One organization may stand on both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,74 @@
+//! Keys that sign all the time, with the tables that make verifying them cheap.
+//!
+//! A table costs time and memory, so a key gets one after [`SIGNATURES_BEFORE_TABLE`] signatures, and only so many keys have
+//! one in a process, whatever the number of channels: the cache gives way at what came last (S3-FIFO), so who signs all the
+//! time stays. A table changes no verdict, only how long it takes.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use quick_cache::sync::Cache;
+
+use crate::keys::cross_check::TABLES;
+use crate::keys::prepared_key::{KeyOctets, PreparedKey};
+use crate::limits::PREPARED_KEYS_MAX;
+
+/// A key that may be one of them.
+pub(crate) struct FrequentKey {
+    octets: KeyOctets,
+    /// Signatures that were verified without a table.
+    without_table: AtomicU32,
+}
+
+impl FrequentKey {
+    /// The key with this uncompressed point, which is one of the curve.
+    pub(crate) const fn new(octets: KeyOctets) -> Self {
+        Self { octets, without_table: AtomicU32::new(0) }
+    }
+
+    /// The table to verify the next signature with, if the key has one by now.
+    pub(crate) fn prepared(&self) -> Option<Arc<PreparedKey>> {
+        if !TABLES.holds() {
+            return None;
+        }
+        if let Some(prepared) = PREPARED.get(&self.octets) {
+            return Some(prepared);
+        }
+        let count = self.without_table.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        // Each count is seen by one thread, so one makes the table. A key that lost its table earns the next one again.
+        if !count.is_multiple_of(SIGNATURES_BEFORE_TABLE) {
+            return None;
+        }
+        let prepared = Arc::new(PreparedKey::new(&self.octets));
+        PREPARED.insert(self.octets, prepared.clone());
+        Some(prepared)
+    }
+}
+
+static PREPARED: LazyLock<Cache<KeyOctets, Arc<PreparedKey>>> = LazyLock::new(|| Cache::new(PREPARED_KEYS_MAX));
+
+/// A table costs as much as it saves in some 20 signatures. So a key that never comes again has cost little, and one whose
+/// table is taken away all the time no more than half again of what it would cost without.
+const SIGNATURES_BEFORE_TABLE: u32 = 32;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
+
+    use super::*;
+
+    #[test]
+    fn a_key_gets_its_table_after_many_signatures_and_shares_it_with_its_equals() {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
+        let octets: KeyOctets = pair.public_key().as_ref().try_into().unwrap();
+        let (key, equal) = (FrequentKey::new(octets), FrequentKey::new(octets));
+        for _ in 1..SIGNATURES_BEFORE_TABLE {
+            assert!(key.prepared().is_none());
+        }
+        assert!(equal.prepared().is_none());
+        let prepared = key.prepared().unwrap();
+        assert!(Arc::ptr_eq(&prepared, &key.prepared().unwrap()));
+        assert!(Arc::ptr_eq(&prepared, &equal.prepared().unwrap()));
+    }
+}

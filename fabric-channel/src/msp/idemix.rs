@@ -1,0 +1,45 @@
+//! Definitions of Idemix MSPs: read as far as their form goes.
+//!
+//! Idemix identities are not read here, and whether an issuer's key is a good one takes pairings to say. Fabric's peers stop at a definition that
+//! they cannot set up. So what cannot be right by its form is refused, and a definition that is new on a channel is not ordered
+//! (`config_change.rs`).
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::keys::public_key::{KeyAlgorithm, PublicKey};
+use crate::msp::provider::MspVersion;
+use crate::x509::pem;
+
+/// The name of the MSP that a definition sets up. None if Fabric cannot set it up.
+pub(crate) fn name_of(definition: &Bytes, version: MspVersion) -> Option<String> {
+    if version < MspVersion::V1_1 {
+        return None;
+    }
+    let definition = Definition::decode(definition.clone()).ok()?;
+    let key = IssuerKey::decode(definition.issuer_key).ok()?;
+    let revocation_key = PublicKey::from_spki(&pem::first_block(&definition.revocation_key)?).ok()?;
+    let is_whole = key.attributes == ATTRIBUTES && key.attribute_points.len() >= ATTRIBUTES.len();
+    (is_whole && matches!(revocation_key.algorithm(), KeyAlgorithm::Ecdsa(_))).then_some(definition.name)
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Definition {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    issuer_key: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    revocation_key: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct IssuerKey {
+    #[prost(string, repeated, tag = "1")]
+    attributes: Vec<String>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    attribute_points: Vec<Bytes>,
+}
+
+/// What Fabric's credentials are about, in the order that it demands.
+const ATTRIBUTES: [&str; 4] = ["OU", "Role", "EnrollmentID", "RevocationHandle"];

@@ -1,0 +1,365 @@
+//! An X.509 certificate, parsed once.
+//!
+//! Owns the reading of PEM and DER, the facts that MSP rules ask about, and *sanitising*: a certificate whose own
+//! ECDSA signature has a high S value is rewritten to the low one, because identities are compared and hashed by
+//! their bytes and anyone can flip `s`. Contract §7.4 steps 1 to 3. Chains are built in `chain.rs`; nothing here
+//! trusts anything.
+//!
+//! What counts as malformed follows Go's parser where peers would notice: trailing bytes, a negative serial number,
+//! differing inner and outer signature algorithms, a repeated extension, a known extension that does not parse.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fabric_proto::der::{self, Bits, Elements, number};
+use fabric_proto::ecdsa::EcdsaSignature;
+use thiserror::Error;
+
+use crate::keys::public_key::{KeyAlgorithm, KeyError, PublicKey, SignatureAlgorithm, signature_algorithm_of};
+use crate::x509::distinguished_name::DirectoryName;
+use crate::x509::extensions::{Extensions, read_frame};
+use crate::x509::{pem, signature_cache, time};
+
+/// One certificate with its original bytes. Cloning is cheap; equality is equality of the DER.
+#[derive(Clone)]
+pub struct Certificate(Arc<Parts>);
+
+struct Parts {
+    der: Bytes,
+    to_be_signed: Bytes,
+    signature_algorithm: SignatureAlgorithm,
+    signature: Bytes,
+    issuer: DirectoryName,
+    subject: DirectoryName,
+    subject_text: String,
+    organizational_units: Vec<String>,
+    serial: Bytes,
+    version: i64,
+    not_before_unix_s: i64,
+    not_after_unix_s: i64,
+    public_key: PublicKey,
+    extensions: Extensions,
+}
+
+/// Why bytes are not a certificate that Fabric reads.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum CertificateError {
+    /// No complete PEM block.
+    #[error("not a PEM encoded certificate")]
+    NotPem,
+    /// Not the DER of one X.509 certificate; the text says which part.
+    #[error("malformed certificate: {0}")]
+    Malformed(String),
+    /// The public key is not usable.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}
+
+impl Certificate {
+    /// Reads the first PEM block of `pem`, whatever its label, as Fabric does.
+    ///
+    /// # Errors
+    /// [`CertificateError`].
+    pub fn from_pem(pem: &[u8]) -> Result<Self, CertificateError> {
+        let der = pem::first_block(pem).ok_or(CertificateError::NotPem)?;
+        Self::from_der(&der)
+    }
+
+    /// Reads one certificate; bytes after it are an error.
+    ///
+    /// # Errors
+    /// [`CertificateError`].
+    pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
+        let mut input = Elements::new(der);
+        let mut parts = input.inside(der::SEQUENCE).ok_or_else(|| malformed("frame of the certificate"))?;
+        let to_be_signed = parts.tagged(der::SEQUENCE).ok_or_else(|| malformed("frame of the certificate"))?;
+        let algorithm = parts.tagged(der::SEQUENCE).ok_or_else(|| malformed("signature algorithm"))?;
+        let signature = parts.bits().ok_or_else(|| malformed("signature"))?;
+        if !input.is_empty() {
+            return Err(malformed("bytes after the certificate"));
+        }
+
+        let mut fields = Elements::new(to_be_signed.content);
+        let version = read_version(&mut fields).ok_or_else(|| malformed("version"))?;
+        let serial = fields.integer().ok_or_else(|| malformed("serial number"))?;
+        if serial[0] & 0x80 != 0 {
+            return Err(malformed("negative serial number"));
+        }
+        let inner_algorithm = fields.tagged(der::SEQUENCE).ok_or_else(|| malformed("signature algorithm"))?;
+        if inner_algorithm.content != algorithm.content {
+            return Err(malformed("inner and outer signature algorithms differ"));
+        }
+        let signature_algorithm =
+            signature_algorithm_of(algorithm.content).ok_or_else(|| malformed("signature algorithm"))?;
+        let issuer = DirectoryName::read(&mut fields).ok_or_else(|| malformed("issuer"))?;
+        let mut validity = fields.inside(der::SEQUENCE).ok_or_else(|| malformed("validity"))?;
+        let not_before_unix_s = time::read(&mut validity).ok_or_else(|| malformed("start of validity"))?;
+        let not_after_unix_s = time::read(&mut validity).ok_or_else(|| malformed("end of validity"))?;
+        let subject = DirectoryName::read(&mut fields).ok_or_else(|| malformed("subject"))?;
+        let key = fields.tagged(der::SEQUENCE).ok_or_else(|| malformed("public key"))?;
+        let public_key = PublicKey::from_spki(key.raw)?;
+        let extensions = read_extensions(version, &mut fields)?;
+        Ok(Self(Arc::new(Parts {
+            der: Bytes::copy_from_slice(der),
+            to_be_signed: Bytes::copy_from_slice(to_be_signed.raw),
+            signature_algorithm,
+            signature: Bytes::copy_from_slice(&signature.right_aligned()),
+            subject_text: subject.to_string(),
+            organizational_units: subject.organizational_units().map(str::to_owned).collect(),
+            issuer,
+            subject,
+            serial: Bytes::copy_from_slice(der::strip_leading_zeros(serial)),
+            version,
+            not_before_unix_s,
+            not_after_unix_s,
+            public_key,
+            extensions,
+        })))
+    }
+
+    /// The certificate as it was read, or as sanitising rewrote it.
+    #[must_use]
+    pub fn der(&self) -> &Bytes {
+        &self.0.der
+    }
+
+    /// The certificate as one PEM block.
+    #[must_use]
+    pub fn to_pem(&self) -> String {
+        pem::certificate_block(&self.0.der)
+    }
+
+    /// The distinguished name of the subject in DER.
+    #[must_use]
+    pub fn subject_der(&self) -> &Bytes {
+        &self.0.subject.der
+    }
+
+    /// The distinguished name of the issuer in DER.
+    #[must_use]
+    pub fn issuer_der(&self) -> &Bytes {
+        &self.0.issuer.der
+    }
+
+    /// The subject for people to read, for example in an error.
+    #[must_use]
+    pub fn subject_text(&self) -> &str {
+        &self.0.subject_text
+    }
+
+    /// `SubjectPublicKeyInfo` in DER: what a consenter is pinned by.
+    #[must_use]
+    pub fn spki_der(&self) -> &Bytes {
+        self.0.public_key.spki_der()
+    }
+
+    /// The public key, ready to verify.
+    #[must_use]
+    pub fn public_key(&self) -> &PublicKey {
+        &self.0.public_key
+    }
+
+    /// The organizational units of the subject, in order.
+    #[must_use]
+    pub fn organizational_units(&self) -> &[String] {
+        &self.0.organizational_units
+    }
+
+    /// Start of validity in seconds since the Unix epoch.
+    #[must_use]
+    pub fn not_before_unix_s(&self) -> i64 {
+        self.0.not_before_unix_s
+    }
+
+    /// End of validity in seconds since the Unix epoch. Expiry never decides about a block (contract §2.6).
+    #[must_use]
+    pub fn not_after_unix_s(&self) -> i64 {
+        self.0.not_after_unix_s
+    }
+
+    /// True if the basic constraints say that this is a certificate authority.
+    #[must_use]
+    pub fn is_ca(&self) -> bool {
+        self.0.extensions.is_ca
+    }
+
+    /// The subject key identifier, if the extension is present.
+    #[must_use]
+    pub fn subject_key_id(&self) -> Option<&[u8]> {
+        self.0.extensions.subject_key_id.as_deref()
+    }
+
+    /// The authority key identifier, if the extension is present.
+    #[must_use]
+    pub fn authority_key_id(&self) -> Option<&[u8]> {
+        self.0.extensions.authority_key_id.as_deref()
+    }
+
+    /// The serial number, big-endian without leading zeros.
+    #[must_use]
+    pub fn serial(&self) -> &[u8] {
+        &self.0.serial
+    }
+
+    pub(crate) fn common_name(&self) -> Option<&str> {
+        self.0.subject.common_name()
+    }
+
+    pub(crate) fn extensions(&self) -> &Extensions {
+        &self.0.extensions
+    }
+
+    pub(crate) fn has_legacy_unit(&self) -> bool {
+        self.0.subject.has_legacy_unit
+    }
+
+    /// Does something stand behind the signature, or is the signature moved by bits that are declared unused? Go reads over the one and
+    /// undoes the other, so anybody can spell a certificate in these ways, and each spelling is an identity.
+    pub(crate) fn is_misspelled(&self) -> bool {
+        let as_issued = der::write(der::BIT_STRING, &[&[0], &self.0.signature[..]].concat());
+        let parts = Elements::new(&self.0.der).inside(der::SEQUENCE);
+        parts.is_some_and(|mut parts| (0..2).all(|_| parts.any().is_some()) && parts.rest() != as_issued)
+    }
+
+    /// True if this certificate's own signature is an ECDSA one, the only kind that is sanitised.
+    pub(crate) fn is_ecdsa_signed(&self) -> bool {
+        matches!(self.0.signature_algorithm, SignatureAlgorithm::Ecdsa(_))
+    }
+
+    /// True if `issuer` may sign certificates and has signed this one. Names and validity are not looked at.
+    pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
+        let algorithm = self.0.signature_algorithm;
+        issuer.may_sign_certificates()
+            && !algorithm.is_over_sha1()
+            && signature_cache::verdict([issuer.public_key().spki_der(), &self.0.der], || {
+                issuer.public_key().has_signed(algorithm, &self.0.to_be_signed, &self.0.signature)
+            })
+    }
+
+    /// True if Go might find that `issuer` has signed this certificate, and that cannot be checked here.
+    pub(crate) fn is_unverifiable_under(&self, issuer: &Self) -> bool {
+        let algorithm = self.0.signature_algorithm;
+        issuer.may_sign_certificates()
+            && !algorithm.is_over_sha1()
+            && issuer.public_key().cannot_judge(algorithm, &self.0.signature)
+    }
+
+    fn may_sign_certificates(&self) -> bool {
+        let extensions = &self.0.extensions;
+        let has_constraints = extensions.has_basic_constraints;
+        let constraints_allow = if self.0.version == VERSION_3 {
+            has_constraints && extensions.is_ca
+        } else {
+            !has_constraints || extensions.is_ca
+        };
+        constraints_allow && extensions.may_sign_certificates
+    }
+
+    /// The same certificate with a low-S signature; itself if it already has one. `issuer` must have signed it.
+    pub(crate) fn sanitised_by(&self, issuer: &Self) -> Result<Self, CertificateError> {
+        let KeyAlgorithm::Ecdsa(curve) = issuer.public_key().algorithm() else {
+            return Ok(self.clone());
+        };
+        let low = EcdsaSignature::parse_lenient(&self.0.signature)
+            .and_then(|signature| signature.encode_low_s(curve))
+            .ok_or_else(|| malformed("signature is not a DER encoded ECDSA signature"))?;
+        if low[..] == self.0.signature[..] {
+            return Ok(self.clone());
+        }
+        Self::from_der(&self.with_signature(&low)?)
+    }
+
+    /// The DER of this certificate with another signature value.
+    fn with_signature(&self, signature: &[u8]) -> Result<Vec<u8>, CertificateError> {
+        let frame = || malformed("frame of the certificate");
+        let outer = der::read_tagged(&self.0.der, der::SEQUENCE).ok_or_else(frame)?;
+        let to_be_signed = der::read(outer.content).ok_or_else(frame)?;
+        let algorithm = der::read(to_be_signed.rest).ok_or_else(frame)?;
+        check_for_older_parser(Elements::new(to_be_signed.content))
+            .ok_or_else(|| malformed("fields behind the key"))?;
+        let mut bit_string = Vec::with_capacity(signature.len() + 1);
+        bit_string.push(0);
+        bit_string.extend_from_slice(signature);
+        // It writes the identifier and its parameters, and nothing behind them.
+        let mut identifier = Elements::new(algorithm.content);
+        let written: Vec<u8> =
+            [identifier.any(), identifier.any()].into_iter().flatten().flat_map(|it| it.raw).copied().collect();
+        let algorithm = der::write(der::SEQUENCE, &written);
+        let content = [to_be_signed.raw, &algorithm, &der::write(der::BIT_STRING, &bit_string)].concat();
+        Ok(der::write(der::SEQUENCE, &content))
+    }
+}
+
+impl PartialEq for Certificate {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.der == other.0.der
+    }
+}
+
+impl Eq for Certificate {}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Certificate({})", self.0.subject_text)
+    }
+}
+
+pub(crate) fn malformed(what: &str) -> CertificateError {
+    CertificateError::Malformed(what.to_owned())
+}
+
+/// The version as X.509 counts, from zero. None if there is no such version.
+fn read_version(fields: &mut Elements<'_>) -> Option<i64> {
+    let Some(mut explicit) = fields.optional(EXPLICIT_0)? else { return Some(0) };
+    let version = number(explicit.integer()?)?;
+    // Go counts from one, and past the end of its numbers.
+    let version = if version == i64::MAX { 0 } else { version };
+    (explicit.is_empty() && (0..=VERSION_3).contains(&version)).then_some(version)
+}
+
+/// Earlier versions have none, whatever stands in their place.
+fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions, CertificateError> {
+    if version == 0 {
+        return Ok(Extensions::default());
+    }
+    for unique_id in [ISSUER_UNIQUE_ID, SUBJECT_UNIQUE_ID] {
+        fields.optional(unique_id).ok_or_else(|| malformed("unique identifier"))?;
+    }
+    if version < VERSION_3 {
+        return Ok(Extensions::default());
+    }
+    match fields.optional(EXPLICIT_3).ok_or_else(|| malformed("extensions"))? {
+        Some(mut list) => Extensions::read(list.inside(der::SEQUENCE).ok_or_else(|| malformed("extensions"))?),
+        None => Ok(Extensions::default()),
+    }
+}
+
+/// Fabric reads a certificate a second time to sanitise it, and that parser looks behind the key whatever the version.
+fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
+    fields.optional(EXPLICIT_0)?;
+    for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {
+        fields.any()?;
+    }
+    for tag in [ISSUER_UNIQUE_ID, SUBJECT_UNIQUE_ID] {
+        if let Some(unique_id) = fields.older_optional(tag)? {
+            Bits::read(unique_id.rest())?;
+        }
+    }
+    if let Some(mut list) = fields.older_explicit(EXPLICIT_3, der::SEQUENCE)? {
+        while !list.is_empty() {
+            read_frame(&mut list)?;
+        }
+    }
+    Some(())
+}
+
+const FIELDS_FROM_SERIAL_TO_KEY: usize = 6;
+
+/// Version 3 as X.509 counts, from zero.
+const VERSION_3: i64 = 2;
+
+const EXPLICIT_0: u8 = 0xa0;
+const EXPLICIT_3: u8 = 0xa3;
+const ISSUER_UNIQUE_ID: u8 = 0x81;
+const SUBJECT_UNIQUE_ID: u8 = 0x82;

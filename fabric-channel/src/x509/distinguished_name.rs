@@ -1,0 +1,197 @@
+//! Names of subjects and issuers: what Fabric asks of them, and the kinds of text that Go reads.
+
+use std::fmt;
+
+use bytes::Bytes;
+use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
+
+use crate::x509::time;
+
+/// A name, byte for byte and in parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DirectoryName {
+    pub(crate) der: Bytes,
+    attributes: Vec<(Bytes, String)>,
+    /// Is an organizational unit of a string type from before UTF-8?
+    pub(crate) has_legacy_unit: bool,
+}
+
+impl DirectoryName {
+    /// The next element. None if Go does not read it.
+    pub(crate) fn read(elements: &mut Elements<'_>) -> Option<Self> {
+        let name = elements.tagged(der::SEQUENCE)?;
+        let (mut relative, mut attributes) = (Elements::new(name.content), Vec::new());
+        let mut has_legacy_unit = false;
+        while !relative.is_empty() {
+            let mut set = relative.inside(SET)?;
+            while !set.is_empty() {
+                let mut attribute = set.inside(der::SEQUENCE)?;
+                let kind = attribute.oid()?;
+                let value = attribute.any()?;
+                has_legacy_unit |= kind == ORGANIZATIONAL_UNIT && matches!(value.tag, T61_STRING | BMP_STRING);
+                attributes.push((Bytes::copy_from_slice(kind), text(value.tag, value.content)?));
+            }
+        }
+        Some(Self { der: Bytes::copy_from_slice(name.raw), attributes, has_legacy_unit })
+    }
+
+    /// The last common name.
+    pub(crate) fn common_name(&self) -> Option<&str> {
+        self.all(COMMON_NAME).last()
+    }
+
+    /// The organizational units, in order.
+    pub(crate) fn organizational_units(&self) -> impl Iterator<Item = &str> {
+        self.all(ORGANIZATIONAL_UNIT)
+    }
+
+    fn all(&self, kind: &'static [u8]) -> impl Iterator<Item = &str> {
+        self.attributes.iter().filter(move |(it, _)| it == kind).map(|(_, value)| value.as_str())
+    }
+}
+
+/// For people to read.
+impl fmt::Display for DirectoryName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (at, (kind, value)) in self.attributes.iter().enumerate() {
+            let separator = if at == 0 { "" } else { ", " };
+            match ABBREVIATIONS.iter().find(|(it, _)| it == kind) {
+                Some((_, abbreviation)) => write!(formatter, "{separator}{abbreviation}={value}")?,
+                None => write!(formatter, "{separator}{}={value}", dotted(kind))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An object identifier as people write it.
+pub(crate) fn dotted(oid: &[u8]) -> String {
+    let mut components = Vec::new();
+    let mut value = 0_u64;
+    for octet in oid {
+        value = value << 7 | u64::from(octet & 0x7f);
+        if octet & 0x80 == 0 {
+            if components.is_empty() {
+                let first = (value / 40).min(2);
+                components.push(first.to_string());
+                value -= first * 40;
+            }
+            components.push(value.to_string());
+            value = 0;
+        }
+    }
+    components.join(".")
+}
+
+/// Would Go read this name in a revocation list? There its older parser is at work, which takes values of every kind and looks at
+/// those that it knows.
+pub(crate) fn is_legible_in_list(mut name: Elements<'_>) -> bool {
+    let mut read = || {
+        while !name.is_empty() {
+            let mut set = name.inside(SET)?;
+            while !set.is_empty() {
+                let mut attribute = set.inside(der::SEQUENCE)?;
+                attribute.oid()?;
+                check_value(attribute)?;
+            }
+        }
+        Some(())
+    };
+    read().is_some()
+}
+
+fn check_value(mut attribute: Elements<'_>) -> Option<()> {
+    let mut same = attribute;
+    let Some(value) = der::read(attribute.older_any()?) else { return Some(()) };
+    match value.tag {
+        UTF8_STRING | NUMERIC_STRING | PRINTABLE_STRING | T61_STRING | IA5_STRING | BMP_STRING => {
+            text(value.tag, value.content).map(drop)
+        }
+        der::INTEGER => number(same.integer()?).map(drop),
+        der::BIT_STRING => same.bits().map(drop),
+        OBJECT_IDENTIFIER => same.oid().map(drop),
+        BOOLEAN => same.boolean().map(drop),
+        _ if time::is_next(same) => time::read_in_list(&mut same).map(drop),
+        _ => Some(()),
+    }
+}
+
+/// The text of a string of any kind that occurs in names.
+fn text(tag: u8, content: &[u8]) -> Option<String> {
+    let ascii = |is_allowed: fn(&u8) -> bool| {
+        let is_text = content.iter().all(is_allowed);
+        is_text.then(|| content.iter().map(|byte| char::from(*byte)).collect())
+    };
+    match tag {
+        UTF8_STRING => std::str::from_utf8(content).ok().map(str::to_owned),
+        PRINTABLE_STRING => ascii(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte)),
+        NUMERIC_STRING => ascii(|byte| byte.is_ascii_digit() || *byte == b' '),
+        IA5_STRING => ascii(u8::is_ascii),
+        // An old code page, which everybody takes for Latin-1.
+        T61_STRING => ascii(|_| true),
+        BMP_STRING => characters_of_two_octets(content),
+        _ => None,
+    }
+}
+
+fn characters_of_two_octets(content: &[u8]) -> Option<String> {
+    let (pairs, rest) = content.as_chunks::<2>();
+    let pairs = if let [before @ .., [0, 0]] = pairs { before } else { pairs };
+    let character = |pair: &[u8; 2]| match u16::from_be_bytes(*pair) {
+        0xfffe | 0xffff | 0xfdd0..=0xfdef => None,
+        code => char::from_u32(code.into()),
+    };
+    rest.is_empty().then(|| pairs.iter().map(character).collect()).flatten()
+}
+
+const UTF8_STRING: u8 = 0x0c;
+const NUMERIC_STRING: u8 = 0x12;
+const PRINTABLE_STRING: u8 = 0x13;
+const T61_STRING: u8 = 0x14;
+const IA5_STRING: u8 = 0x16;
+const BMP_STRING: u8 = 0x1e;
+
+const COMMON_NAME: &[u8] = &[0x55, 4, 3];
+const ORGANIZATIONAL_UNIT: &[u8] = &[0x55, 4, 11];
+const ABBREVIATIONS: [(&[u8], &str); 9] = [
+    (COMMON_NAME, "CN"),
+    (&[0x55, 4, 5], "serialNumber"),
+    (&[0x55, 4, 6], "C"),
+    (&[0x55, 4, 7], "L"),
+    (&[0x55, 4, 8], "ST"),
+    (&[0x55, 4, 9], "street"),
+    (&[0x55, 4, 10], "O"),
+    (ORGANIZATIONAL_UNIT, "OU"),
+    (&[0x55, 4, 17], "postalCode"),
+];
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_of_every_kind_is_read_as_peers_read_it() {
+        assert_eq!(text(T61_STRING, b"\xe9t\xe9").unwrap(), "\u{e9}t\u{e9}");
+        assert_eq!(text(BMP_STRING, &[0, 0x61, 0x20, 0xac, 0, 0]).unwrap(), "a\u{20ac}");
+        assert_eq!(text(PRINTABLE_STRING, b"*.a&b").unwrap(), "*.a&b");
+        for (tag, content) in [
+            (PRINTABLE_STRING, &b"a_b"[..]),
+            (PRINTABLE_STRING, b"a@b"),
+            (NUMERIC_STRING, b"1a"),
+            (IA5_STRING, b"\x80"),
+            (UTF8_STRING, b"\xff"),
+            (BMP_STRING, b"abc"),
+            (BMP_STRING, b"\xd8\x00"),
+            (0x05, b""),
+        ] {
+            assert_eq!(text(tag, content), None, "{tag} {content:?}");
+        }
+    }
+
+    #[test]
+    fn kinds_without_an_abbreviation_are_numbers() {
+        assert_eq!(dotted(&[0x2b, 6, 1, 0x87, 0x68]), "1.3.6.1.1000");
+        assert_eq!(dotted(&[0x88, 0x37, 3]), "2.999.3");
+    }
+}
