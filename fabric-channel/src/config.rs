@@ -5,6 +5,7 @@
 
 pub(crate) mod bft_options;
 pub(crate) mod bundle;
+pub(crate) mod bundle_error;
 pub(crate) mod capabilities;
 pub(crate) mod channel_config;
 pub mod config_tree;

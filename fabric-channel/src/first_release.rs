@@ -4,40 +4,15 @@
 //! one place that remembers that release's rules. It knows what certificate authorities issue; it does not know every malformed encoding that Go
 //! tolerates.
 
-use fabric_proto::ecdsa::Curve;
-
 use crate::config::channel_config::ChannelConfig;
-use crate::keys::public_key::KeyAlgorithm;
-use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
 use crate::msp::chain::CaTree;
+use crate::msp::first_release::{has_p224_key, of_text, under};
 use crate::msp::identity::Identity;
 use crate::msp::provider::Msp;
 use crate::update::ProposedConfig;
 use crate::x509::certificate::Certificate;
 
-/// What the first release refused a certificate for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Unsupported {
-    /// Old string types.
-    #[error("an organizational unit that is a T61String or a BMPString")]
-    UnitText,
-    /// It allows everything.
-    #[error("an empty list of extended key usages")]
-    EmptyUsage,
-    /// Policies were not evaluated.
-    #[error("a demand for an explicit certificate policy")]
-    ExplicitPolicy,
-    /// Only those on DNS names were evaluated.
-    #[error("name constraints on its e-mail addresses, IP addresses or URIs")]
-    NameConstraints,
-    /// Nothing was verified with it.
-    #[error("a P-224 key")]
-    P224,
-    /// The search for a chain was given up.
-    #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} authorities of its issuer's name")]
-    Namesakes,
-}
+pub use crate::msp::first_release::Unsupported;
 
 /// Why this identity would count for nothing there.
 #[must_use]
@@ -76,40 +51,4 @@ pub fn of_config(config: &ChannelConfig) -> Option<Unsupported> {
 #[must_use]
 pub fn of_signers(config: &ChannelConfig, proposed: &ProposedConfig) -> Option<Unsupported> {
     proposed.signers().iter().find_map(|signer| of_identity(&config.msps().deserialise(signer).ok()?))
-}
-
-/// `chain` leads from the certificate to a root of the tree, or is empty.
-pub(crate) fn of_certificate(tree: &CaTree, certificate: &Certificate, chain: &[Certificate]) -> Option<Unsupported> {
-    of_text(certificate).or_else(|| (0..chain.len()).find_map(|at| of_link(tree, &chain[at], &chain[at + 1..])))
-}
-
-/// The same where the chain is still to be found.
-pub(crate) fn under(tree: &CaTree, certificate: &Certificate) -> Option<Unsupported> {
-    of_certificate(tree, certificate, &tree.some_chain(certificate))
-}
-
-fn of_text(certificate: &Certificate) -> Option<Unsupported> {
-    certificate.has_legacy_unit().then_some(Unsupported::UnitText)
-}
-
-/// It could be read there, and nothing that it has signed could be verified.
-fn has_p224_key(certificate: &Certificate) -> bool {
-    certificate.public_key().algorithm() == KeyAlgorithm::Ecdsa(Curve::P224)
-}
-
-fn of_link(tree: &CaTree, link: &Certificate, above: &[Certificate]) -> Option<Unsupported> {
-    let extensions = link.extensions();
-    let is_constrained = |authority: &Certificate| {
-        let both = authority.extensions().name_constraints.as_ref().zip(extensions.alternative_names.as_ref());
-        both.is_some_and(|(constraints, names)| constraints.concern_more_than_dns(names))
-    };
-    let issuers = tree.roots().iter().chain(tree.intermediates()).filter(|it| it.subject_der() == link.issuer_der());
-    let reasons = [
-        (extensions.has_empty_usage, Unsupported::EmptyUsage),
-        (extensions.policies.demand_explicit(), Unsupported::ExplicitPolicy),
-        (above.iter().any(is_constrained), Unsupported::NameConstraints),
-        (above.iter().any(has_p224_key), Unsupported::P224),
-        (!above.is_empty() && issuers.count() > CHAIN_SIGNATURE_CHECKS_MAX, Unsupported::Namesakes),
-    ];
-    reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
 }

@@ -4,10 +4,13 @@
 //! `chain` of a certificate and returns a validated `identity`.
 
 pub(crate) mod chain;
+pub(crate) mod first_release;
 pub(crate) mod idemix;
 pub(crate) mod identity;
 pub(crate) mod identity_cache;
+pub(crate) mod identity_error;
 pub(crate) mod manager;
 pub(crate) mod node_ous;
 pub(crate) mod provider;
 pub(crate) mod setup;
+pub(crate) mod version;

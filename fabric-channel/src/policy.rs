@@ -4,6 +4,7 @@
 //! explains a failure. `block_validation` is the policy for block signatures. `builder` writes policy messages.
 
 pub(crate) mod block_validation;
+pub(crate) mod builder;
 pub(crate) mod evaluation;
 pub(crate) mod principal;
 pub(crate) mod shortfall;

@@ -30,16 +30,17 @@ pub(crate) mod raft_rules;
 mod reading;
 mod result;
 pub(crate) mod transition;
+mod unauthorised;
 mod validation;
 
 use fabric_proto::Envelope;
 
 use crate::config::bundle::Bundle;
-pub use authorisation::{SignatureReport, Unauthorised, UnauthorisedElement};
 pub use element::{ElementKey, ElementKind};
 pub use error::{UpdateError, UpdateSet};
 use reading::Update;
 pub use result::ProposedConfig;
+pub use unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 pub use validation::{ValidationError, validate};
 
 /// Evaluates an update against the present configuration.

@@ -8,6 +8,7 @@ pub(crate) mod certificate;
 pub(crate) mod certificate_policies;
 pub(crate) mod crl;
 pub(crate) mod distinguished_name;
+pub(crate) mod error;
 pub(crate) mod extensions;
 pub(crate) mod ip_networks;
 pub(crate) mod name_constraints;

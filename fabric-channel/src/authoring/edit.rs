@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::message::Fields;
 use crate::config::config_tree::{ConfigTree, Group, Value};
-use crate::x509::certificate::CertificateError;
+use crate::x509::error::CertificateError;
 pub use access::{set_acl, unset_acl};
 pub use batch::BatchEdit;
 pub use consenters::{

@@ -25,8 +25,9 @@ use crate::config::bundle::Bundle;
 use crate::config::channel_config::ChannelConfig;
 use crate::keys::public_key::SignatureError;
 use crate::limits::BLOCK_SIGNATURES_MAX;
-use crate::msp::identity::{self, Identity, IdentityError, IdentityKey};
-use crate::policy::block_validation::BlockPolicy;
+use crate::msp::identity::{self, Identity, IdentityKey};
+use crate::msp::identity_error::IdentityError;
+use crate::policy::block_validation::{BlockPolicy, VerifiedSigner};
 
 /// Verifies what one configuration of a channel governs. Cloning is cheap.
 #[derive(Debug, Clone)]
@@ -45,23 +46,6 @@ struct Consenters {
     by_key: BTreeMap<IdentityKey, u32>,
     /// By the creator bytes they sign with, so that the usual creator is not parsed for every signature.
     by_creator: BTreeMap<Bytes, Identity>,
-}
-
-/// Somebody whose signature over a block has been verified.
-///
-/// Only the signature: whether the identity is valid, and whether its signature counts, is for the policy to say.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VerifiedSigner {
-    identity: Identity,
-    consenter: Option<u32>,
-}
-
-impl VerifiedSigner {
-    /// Who signed.
-    #[must_use]
-    pub fn identity(&self) -> &Identity {
-        &self.identity
-    }
 }
 
 /// Why one block signature does not count.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use fabric_proto::common::Capabilities as CapabilitiesMessage;
 
-use crate::msp::provider::MspVersion;
+use crate::msp::version::MspVersion;
 
 /// Capabilities of the channel group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -15,7 +15,8 @@ use fabric_proto::{ChannelId, Envelope, go};
 use thiserror::Error;
 
 use crate::config::bft_options::{BftOptions, BftOptionsError};
-use crate::config::bundle::{Bundle, BundleError};
+use crate::config::bundle::Bundle;
+use crate::config::bundle_error::BundleError;
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};

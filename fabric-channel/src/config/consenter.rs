@@ -14,7 +14,8 @@ use thiserror::Error;
 use crate::config::orderer_group::OrdererOrganization;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
-use crate::x509::certificate::{Certificate, CertificateError};
+use crate::x509::certificate::Certificate;
+use crate::x509::error::CertificateError;
 
 /// One replica of a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]

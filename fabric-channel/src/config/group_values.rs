@@ -7,9 +7,11 @@
 use bytes::Bytes;
 use fabric_proto::common::ConfigGroup;
 use fabric_proto::go;
+use fabric_proto::msp::MspConfig;
 use prost::{Message, Name};
 
-use crate::config::bundle::BundleError;
+use crate::config::bundle_error::BundleError;
+use crate::msp::manager::Msps;
 
 /// The values of a group, with the group's path for errors.
 pub(crate) struct GroupValues<'a> {
@@ -60,4 +62,10 @@ impl<'a> GroupValues<'a> {
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
+}
+
+/// Reads the MSP of an organization and returns its ID.
+pub(crate) fn read_msp(values: &GroupValues<'_>, msps: &mut Msps) -> Result<String, BundleError> {
+    values.message::<MspConfig>("MSP")?;
+    msps.add_encoded(&values.bytes("MSP")).map_err(|why| BundleError::Msp { path: values.path().to_owned(), why })
 }

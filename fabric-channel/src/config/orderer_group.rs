@@ -10,10 +10,10 @@ use fabric_proto::orderer::{
     BatchSize as BatchSizeMessage, BatchTimeout, ChannelRestrictions, ConsensusType, KafkaBrokers,
 };
 
-use crate::config::bundle::{BundleError, read_msp};
+use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ChannelCapabilities, OrdererCapabilities};
 use crate::config::go_duration;
-use crate::config::group_values::GroupValues;
+use crate::config::group_values::{GroupValues, read_msp};
 use crate::msp::manager::Msps;
 
 /// How envelopes are cut into blocks. All fields are positive, and `preferred_max_bytes` is at most

@@ -13,7 +13,7 @@ use fabric_proto::msp::{
 };
 use prost::Message as _;
 
-use crate::policy::block_validation::{n_out_of, signature_policy, signed_by};
+use crate::policy::builder::{n_out_of, signature_policy, signed_by};
 
 /// An organization that runs orderers.
 #[derive(Debug, Clone, PartialEq, Eq)]

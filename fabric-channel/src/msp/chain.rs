@@ -5,6 +5,8 @@
 //! chain, must allow server authentication; and there has to be *exactly one* chain, since with two it would be
 //! unclear who vouches. Contract §7.4 step 3.
 
+mod policies;
+
 use std::collections::BTreeSet;
 
 use aws_lc_rs::digest::{self, Digest};
@@ -12,8 +14,8 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
-use crate::x509::certificate::{Certificate, CertificateError};
-use crate::x509::certificate_policies;
+use crate::x509::certificate::Certificate;
+use crate::x509::error::CertificateError;
 
 /// Why there is no single valid chain from a certificate to a root.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -267,7 +269,7 @@ fn keep_sound(
     let mut refusal = ChainError::UnknownAuthority;
     let check = |chain: &Chain| {
         check_names(chain)?;
-        if !certificate_policies::are_valid(chain) {
+        if !policies::are_valid(chain) {
             return Err(ChainError::Policies);
         }
         check_usage(chain)

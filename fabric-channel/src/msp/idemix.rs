@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::keys::public_key::{KeyAlgorithm, PublicKey};
-use crate::msp::provider::MspVersion;
+use crate::msp::version::MspVersion;
 use crate::x509::pem;
 
 /// The name of the MSP that a definition sets up. None if Fabric cannot set it up.

@@ -14,10 +14,12 @@ use prost::Message as _;
 use thiserror::Error;
 
 use crate::msp::idemix;
-use crate::msp::identity::{self, Identity, IdentityError, IdentityKey};
+use crate::msp::identity::{self, Identity, IdentityKey};
 use crate::msp::identity_cache::KnownIdentities;
-use crate::msp::provider::{Msp, MspVersion};
+use crate::msp::identity_error::IdentityError;
+use crate::msp::provider::Msp;
 use crate::msp::setup::MspError;
+use crate::msp::version::MspVersion;
 
 /// All MSPs of a channel.
 #[derive(Debug, Clone)]

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
-use crate::msp::identity::InvalidIdentity;
-use crate::msp::provider::MspVersion;
+use crate::msp::identity_error::InvalidIdentity;
+use crate::msp::version::MspVersion;
 
 /// An organizational unit and the chain that vouches for it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,28 +13,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 
-use crate::first_release;
 use crate::keys::public_key::{KeyAlgorithm, SigningHash};
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
-use crate::msp::identity::{Identity, IdentityError, InvalidIdentity, Roles, Standing};
+use crate::msp::first_release;
+use crate::msp::identity::{Identity, Roles, Standing};
+use crate::msp::identity_error::{IdentityError, InvalidIdentity};
 use crate::msp::node_ous::{NodeOus, OuIdentifier};
+use crate::msp::version::MspVersion;
 use crate::x509::certificate::Certificate;
 use crate::x509::crl::RevocationList;
-
-/// Levels of MSP behaviour, oldest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum MspVersion {
-    /// Without channel capabilities.
-    V1_0,
-    /// From channel capability V1_1.
-    V1_1,
-    /// From channel capability V1_3.
-    V1_3,
-    /// From channel capability V1_4_3 or V2_0.
-    V1_4_3,
-    /// From channel capability V3_0.
-    V3_0,
-}
 
 /// One organization's MSP, ready to judge identities.
 #[derive(Debug, Clone)]

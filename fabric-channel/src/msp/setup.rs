@@ -13,11 +13,13 @@ use thiserror::Error;
 
 use crate::keys::public_key::SigningHash;
 use crate::msp::chain::{CaTree, Chain, SanitiseError, certifiers_identifier};
-use crate::msp::identity::InvalidIdentity;
+use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::node_ous::{NodeOus, OuIdentifier};
-use crate::msp::provider::{Msp, MspVersion};
-use crate::x509::certificate::{Certificate, CertificateError};
+use crate::msp::provider::Msp;
+use crate::msp::version::MspVersion;
+use crate::x509::certificate::Certificate;
 use crate::x509::crl::{CrlError, RevocationList};
+use crate::x509::error::CertificateError;
 
 /// Why an MSP definition is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -6,14 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fabric_proto::common::signature_policy::{NOutOf, Type as RuleType};
-use fabric_proto::common::{Policy as PolicyMessage, SignaturePolicy, SignaturePolicyEnvelope, policy};
+use fabric_proto::common::Policy as PolicyMessage;
 use fabric_proto::msp::MspPrincipal;
 use fabric_proto::msp::msp_principal::Classification;
-use prost::Message as _;
 
-use crate::block::verifier::VerifiedSigner;
 use crate::msp::identity::{self, Identity, IdentityKey};
+use crate::policy::builder::{n_out_of, signature_policy, signed_by};
 use crate::policy::evaluation::Policy;
 
 /// The policy that a block's signatures have to satisfy. Cloning is cheap.
@@ -49,6 +47,23 @@ impl BlockPolicy {
     }
 }
 
+/// Somebody whose signature over a block has been verified.
+///
+/// Only the signature: whether the identity is valid, and whether its signature counts, is for the policy to say.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VerifiedSigner {
+    pub(crate) identity: Identity,
+    pub(crate) consenter: Option<u32>,
+}
+
+impl VerifiedSigner {
+    /// Who signed.
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+}
+
 /// Signatures that a block of a BFT channel with `n` consenters needs: `ceil((n + f + 1) / 2)` with `f = (n - 1) /
 /// 3`, and none for nobody.
 #[must_use]
@@ -75,20 +90,6 @@ pub fn derived_bft_policy<'a>(consenters: impl IntoIterator<Item = (&'a str, &'a
     // Of nobody one is demanded, so that the policy is never satisfied.
     let quorum = bft_quorum(identities.len()).max(1) as i32;
     signature_policy(n_out_of(quorum, rules), identities)
-}
-
-/// A policy of type SIGNATURE.
-pub(crate) fn signature_policy(rule: SignaturePolicy, identities: Vec<MspPrincipal>) -> PolicyMessage {
-    let envelope = SignaturePolicyEnvelope { version: 0, rule: Some(rule), identities };
-    PolicyMessage { r#type: policy::PolicyType::Signature.into(), value: envelope.encode_to_vec().into() }
-}
-
-pub(crate) fn signed_by(index: i32) -> SignaturePolicy {
-    SignaturePolicy { r#type: Some(RuleType::SignedBy(index)) }
-}
-
-pub(crate) fn n_out_of(n: i32, rules: Vec<SignaturePolicy>) -> SignaturePolicy {
-    SignaturePolicy { r#type: Some(RuleType::NOutOf(NOutOf { n, rules })) }
 }
 
 #[cfg(test)]

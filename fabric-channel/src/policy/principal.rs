@@ -16,7 +16,7 @@ use fabric_proto::msp::{CombinedPrincipal, MspIdentityAnonymity, MspPrincipal, M
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::identity::{Identity, IdentityKey};
 use crate::msp::manager::Msps;
-use crate::msp::provider::MspVersion;
+use crate::msp::version::MspVersion;
 
 /// A compiled principal.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,6 @@
 //! A new element has no policy to satisfy: what protects it is the group that has to list it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use super::element::{Element, ElementKey, Elements};
@@ -14,42 +13,7 @@ use crate::limits::UNAUTHORISED_SHOWN_MAX;
 use crate::msp::identity::Identity;
 use crate::msp::manager::{Msps, SignedData};
 use crate::policy::evaluation::Policy;
-use crate::policy::shortfall::Shortfall;
-
-/// Which elements an update may not change, and what its signatures are worth.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unauthorised {
-    /// The elements, the first few of them. Never empty.
-    pub elements: Vec<UnauthorisedElement>,
-    /// How many more there are.
-    pub more: usize,
-    /// The signatures of the update in order, the first few of them.
-    pub signatures: Vec<SignatureReport>,
-    /// How many more there are.
-    pub more_signatures: usize,
-}
-
-/// An element whose policy is not satisfied.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnauthorisedElement {
-    /// The element.
-    pub element: ElementKey,
-    /// Its present `mod_policy`, as written.
-    pub mod_policy: String,
-    /// The policy's absolute path.
-    pub policy_path: String,
-    /// What is missing.
-    pub shortfall: Shortfall,
-}
-
-/// One signature of an update.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SignatureReport {
-    /// Who claims to have signed: MSP and subject, as far as they can be read.
-    pub signer: String,
-    /// Why the signature does not count; none if it does.
-    pub flaw: Option<String>,
-}
+use crate::update::unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 
 /// Checks every changed element against its present policy.
 pub(super) fn check(
@@ -146,44 +110,4 @@ fn report(msps: &Msps, entry: &SignedData<'_>) -> SignatureReport {
         (Ok(()), Ok(())) => None,
     };
     SignatureReport { signer, flaw }
-}
-
-impl fmt::Display for Unauthorised {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, element) in self.elements.iter().enumerate() {
-            let separator = if position == 0 { "" } else { "; " };
-            write!(formatter, "{separator}{element}")?;
-        }
-        if self.more > 0 {
-            write!(formatter, "; and {} more elements", self.more)?;
-        }
-        if self.signatures.is_empty() {
-            return formatter.write_str(". The update is not signed by anybody");
-        }
-        for (position, signature) in self.signatures.iter().enumerate() {
-            let separator = if position == 0 { ". Signed by " } else { ", " };
-            write!(formatter, "{separator}{signature}")?;
-        }
-        match self.more_signatures {
-            0 => Ok(()),
-            more => write!(formatter, ", and {more} more"),
-        }
-    }
-}
-
-impl std::error::Error for Unauthorised {}
-
-impl fmt::Display for UnauthorisedElement {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "policy for {} not satisfied: {} {}", self.element, self.policy_path, self.shortfall)
-    }
-}
-
-impl fmt::Display for SignatureReport {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.flaw {
-            None => formatter.write_str(&self.signer),
-            Some(flaw) => write!(formatter, "{} (does not count: {flaw})", self.signer),
-        }
-    }
 }

@@ -22,7 +22,8 @@ use fabric_proto::etcdraft::ConfigMetadata;
 use fabric_proto::{Envelope, EnvelopeError, canonical};
 use thiserror::Error;
 
-use crate::config::bundle::{Bundle, BundleError};
+use crate::config::bundle::Bundle;
+use crate::config::bundle_error::BundleError;
 use crate::config::channel_config::{ChannelConfig, ConfigError, ConsensusType};
 use crate::config::config_tree::TreeError;
 use crate::config::content::ConfigContent;

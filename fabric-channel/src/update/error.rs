@@ -4,8 +4,8 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::authorisation::Unauthorised;
 use super::element::{ElementKey, ElementKind};
+use super::unauthorised::Unauthorised;
 use crate::config::config_tree::TreeError;
 use crate::limits::UPDATE_SIGNATURES_MAX;
 

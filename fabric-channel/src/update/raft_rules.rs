@@ -15,7 +15,8 @@ use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
 use crate::msp::chain::{CaTree, ChainError};
 use crate::msp::manager::Msps;
-use crate::x509::certificate::{Certificate, CertificateError};
+use crate::x509::certificate::Certificate;
+use crate::x509::error::CertificateError;
 
 /// Whether a new consenter's certificate may have expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

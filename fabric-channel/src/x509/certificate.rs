@@ -14,10 +14,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fabric_proto::der::{self, Bits, Elements, number};
 use fabric_proto::ecdsa::EcdsaSignature;
-use thiserror::Error;
 
-use crate::keys::public_key::{KeyAlgorithm, KeyError, PublicKey, SignatureAlgorithm, signature_algorithm_of};
+use crate::keys::public_key::{KeyAlgorithm, PublicKey, SignatureAlgorithm, signature_algorithm_of};
 use crate::x509::distinguished_name::DirectoryName;
+use crate::x509::error::{CertificateError, malformed};
 use crate::x509::extensions::{Extensions, read_frame};
 use crate::x509::{pem, signature_cache, time};
 
@@ -40,20 +40,6 @@ struct Parts {
     not_after_unix_s: i64,
     public_key: PublicKey,
     extensions: Extensions,
-}
-
-/// Why bytes are not a certificate that Fabric reads.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum CertificateError {
-    /// No complete PEM block.
-    #[error("not a PEM encoded certificate")]
-    NotPem,
-    /// Not the DER of one X.509 certificate; the text says which part.
-    #[error("malformed certificate: {0}")]
-    Malformed(String),
-    /// The public key is not usable.
-    #[error(transparent)]
-    Key(#[from] KeyError),
 }
 
 impl Certificate {
@@ -303,10 +289,6 @@ impl fmt::Debug for Certificate {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Certificate({})", self.0.subject_text)
     }
-}
-
-pub(crate) fn malformed(what: &str) -> CertificateError {
-    CertificateError::Malformed(what.to_owned())
 }
 
 /// The version as X.509 counts, from zero. None if there is no such version.

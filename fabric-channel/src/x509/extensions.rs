@@ -9,9 +9,9 @@ use bytes::Bytes;
 use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, number};
 
 use crate::x509::alternative_names::AlternativeNames;
-use crate::x509::certificate::{CertificateError, malformed};
 use crate::x509::certificate_policies::CertificatePolicies;
 use crate::x509::distinguished_name::dotted;
+use crate::x509::error::{CertificateError, malformed};
 use crate::x509::name_constraints::NameConstraints;
 
 /// The extensions of one certificate.

@@ -1,0 +1,120 @@
+//! The reasons for which a configuration is invalid.
+
+use fabric_proto::ChannelIdError;
+use thiserror::Error;
+
+use crate::config::go_duration::DurationError;
+use crate::limits::GROUP_DEPTH_MAX;
+use crate::msp::manager::MspsError;
+use crate::policy::tree::PolicyTreeError;
+
+/// Why a configuration is not valid. Every text names the element and what is wrong with it.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum BundleError {
+    /// The channel name.
+    #[error("channel name: {0}")]
+    ChannelId(#[from] ChannelIdError),
+    /// No configuration tree.
+    #[error("the configuration has no channel group")]
+    NoChannelGroup,
+    /// A group, value or policy with a name outside of `[a-zA-Z0-9.-]`, or longer than 249 characters.
+    #[error("{path}: the name {key:?} is not allowed in a configuration")]
+    IllegalName {
+        /// Path of the group that holds the element.
+        path: String,
+        /// The name.
+        key: String,
+    },
+    /// Nested too deeply.
+    #[error("{path} lies deeper than {GROUP_DEPTH_MAX} groups")]
+    TooDeep {
+        /// Path of the group.
+        path: String,
+    },
+    /// Channel or application capabilities without orderer capabilities.
+    #[error("/Channel/Orderer needs a Capabilities value before {0} may have one")]
+    CapabilitiesWithoutOrderer(&'static str),
+    /// A value that the group does not know.
+    #[error("{path}: unexpected value {key:?}")]
+    UnexpectedKey {
+        /// Path of the group.
+        path: String,
+        /// The key of the value.
+        key: String,
+    },
+    /// A value that does not parse.
+    #[error("{path}: value {key:?} does not parse: {why}")]
+    MalformedValue {
+        /// Path of the group.
+        path: String,
+        /// The key of the value.
+        key: String,
+        /// What the decoder says.
+        why: String,
+    },
+    /// A group below the root other than Application, Orderer and Consortiums.
+    #[error("/Channel: group {0:?} is not allowed")]
+    DisallowedGroup(String),
+    /// Groups below an organization.
+    #[error("{path}: an organization must not contain groups")]
+    SubGroups {
+        /// Path of the organization.
+        path: String,
+    },
+    /// A hash function other than SHA256 and SHA3_256.
+    #[error("/Channel/HashingAlgorithm: {0:?} is not known")]
+    HashingAlgorithm(String),
+    /// Anything but a flat hash over the data.
+    #[error("/Channel/BlockDataHashingStructure: width {0} is not supported, only 4294967295 is")]
+    BlockDataHashingWidth(u32),
+    /// Before V1_4_2 the channel has to name its orderers.
+    #[error("/Channel/OrdererAddresses: at least one address is needed without capability V1_4_2 or later")]
+    NoOrdererAddresses,
+    /// With V3_0 only organizations name endpoints.
+    #[error(
+        "/Channel/OrdererAddresses: not allowed with capability V3_0, use the Endpoints of each orderer organization"
+    )]
+    GlobalOrdererAddresses,
+    /// Endpoints before they existed.
+    #[error("{path}: Endpoints need channel capability V1_4_2 or later")]
+    EndpointsWithoutCapability {
+        /// Path of the organization.
+        path: String,
+    },
+    /// V3_0 without endpoints.
+    #[error("{path}: Endpoints are missing, which channel capability V3_0 demands")]
+    NoEndpoints {
+        /// Path of the organization.
+        path: String,
+    },
+    /// Access control lists before they existed.
+    #[error("/Channel/Application/ACLs: need application capability V1_2 or later")]
+    AclsWithoutCapability,
+    /// A batch size of zero.
+    #[error("/Channel/Orderer/BatchSize: {0} must not be 0")]
+    BatchSizeZero(&'static str),
+    /// Contradicting batch sizes.
+    #[error(
+        "/Channel/Orderer/BatchSize: preferred_max_bytes {preferred} is greater than absolute_max_bytes {absolute}"
+    )]
+    BatchSizeOrder {
+        /// The preferred size in bytes.
+        preferred: u32,
+        /// The absolute limit in bytes.
+        absolute: u32,
+    },
+    /// The batch timeout is no positive duration.
+    #[error("/Channel/Orderer/BatchTimeout: {0}")]
+    BatchTimeout(DurationError),
+    /// The MSP of an organization.
+    #[error("{path}: {why}")]
+    Msp {
+        /// Path of the organization.
+        path: String,
+        /// What is wrong with it.
+        why: MspsError,
+    },
+    /// The policies.
+    #[error(transparent)]
+    Policies(#[from] PolicyTreeError),
+}
