@@ -3,12 +3,9 @@
 //! The verdict is that of the evaluation which orderers run; the report around it says what the verdict does not:
 //! all elements instead of the first, and what would be refused even if everybody signed.
 
-mod authority;
+mod authorisation;
 mod changes;
 mod stale;
-
-pub(crate) use authority::{Signers, describe_authority};
-pub(crate) use changes::describe_changes;
 
 use anyhow::Context as _;
 use fabric_channel::authoring::{Outcome, SignedUpdate};
@@ -17,9 +14,10 @@ use fabric_proto::Envelope;
 
 use crate::arguments::ExplainArgs;
 use crate::artifact::read_bundle;
-use crate::files;
-use crate::time;
-use crate::words::line;
+use crate::display::line;
+use crate::{files, time};
+pub(crate) use authorisation::{Signers, describe_authority};
+pub(crate) use changes::describe_changes;
 
 /// Explains an update; fails if it would be refused.
 pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use thiserror::Error;
 
-use crate::words::printable;
+use crate::display::printable;
 
 /// The arguments make no sense together.
 #[derive(Debug, Error)]

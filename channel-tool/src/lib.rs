@@ -14,6 +14,7 @@
 
 pub mod arguments;
 mod artifact;
+mod display;
 mod explain;
 mod failure;
 mod files;
@@ -23,7 +24,6 @@ mod msp_folder;
 mod time;
 mod update;
 mod verify;
-mod words;
 
 pub use failure::{Usage, describe, exit_code};
 

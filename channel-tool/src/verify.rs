@@ -16,9 +16,9 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 
 use crate::arguments::VerifyArgs;
+use crate::display::line;
 use crate::failure::usage;
 use crate::files;
-use crate::words::line;
 use chain::Chain;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.

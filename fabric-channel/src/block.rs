@@ -5,5 +5,6 @@
 
 pub mod join_block;
 pub(crate) mod policy_fit;
+pub(crate) mod reject;
 pub(crate) mod verifier;
 pub(crate) mod well_formed;

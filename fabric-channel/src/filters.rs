@@ -12,6 +12,8 @@
 //! since replicas whose clocks differ must not come to different verdicts. Nothing here looks at the type of the
 //! envelope or at its data. Contract §2.1.
 
+mod readers;
+
 use std::fmt;
 
 use fabric_proto::common::SignatureHeader;
@@ -26,6 +28,8 @@ use crate::msp::identity::Identity;
 use crate::policy::evaluation::Policy;
 use crate::policy::shortfall::Shortfall;
 use crate::x509::certificate::Certificate;
+
+pub use readers::{ReaderReject, check_reader};
 
 /// Why an envelope is not taken. Texts are those of Fabric's orderer, which clients and tests look for.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -64,31 +68,6 @@ impl FilterReject {
 /// Why a policy is not satisfied, in Fabric's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsatisfied(Shortfall);
-
-/// Why somebody is given no blocks. Fabric's orderer answers FORBIDDEN to all of it.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ReaderReject {
-    /// The channel does not say who may read.
-    #[error("could not find policy {0}")]
-    NoReadersPolicy(&'static str),
-    /// The creator of the request may not read: a wrong role, an unknown MSP, a bad or missing signature, all alike.
-    #[error("{0}: permission denied")]
-    NotAReader(Unsatisfied),
-}
-
-/// Judges who asks for blocks: the signature over the request, under `/Channel/Readers`, or under
-/// `/Channel/Orderer/Readers` in maintenance. No clock is looked at; see [`expires_at`]. Contract 1.4.
-///
-/// # Errors
-/// [`ReaderReject`].
-pub fn check_reader(config: &ChannelConfig, request: &Envelope) -> Result<(), ReaderReject> {
-    let path = if is_in_maintenance(config) { MAINTENANCE_READERS } else { READERS };
-    // A header that cannot be read names nobody.
-    let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
-    let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;
-    let creator = config.msps().deserialise(creator).ok();
-    Unverified::new(creator, request).satisfies(policy).map_err(ReaderReject::NotAReader)
-}
 
 /// The end of the creator's certificate, in seconds since 1970. What cannot be read has none; the policy judges it.
 #[must_use]
@@ -266,5 +245,3 @@ impl fmt::Display for Unsatisfied {
 
 const WRITERS: &str = "/Channel/Writers";
 const MAINTENANCE_WRITERS: &str = "/Channel/Orderer/Writers";
-const READERS: &str = "/Channel/Readers";
-const MAINTENANCE_READERS: &str = "/Channel/Orderer/Readers";

@@ -4,6 +4,7 @@
 //! library (aws-lc-rs). `prepared_key` verifies P-256 signatures with precomputed tables, `table_cache` decides which
 //! keys get one, and `cross_check` compares the results with the library's.
 
+pub(crate) mod algorithm;
 pub(crate) mod cross_check;
 pub(crate) mod p224_key;
 pub(crate) mod prepared_key;

@@ -15,3 +15,4 @@ pub(crate) mod name_constraints;
 pub(crate) mod pem;
 pub(crate) mod signature_cache;
 pub(crate) mod time;
+mod uri;

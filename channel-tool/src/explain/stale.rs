@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::{ConfigTree, Group};
 
-use crate::words::line;
+use crate::display::line;
 
 /// Names every element that has another version than the update supposes; nothing if there is none.
 pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report: &mut String) {

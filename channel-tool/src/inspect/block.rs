@@ -1,13 +1,13 @@
 //! A block: header, metadata, signatures, entries.
 
-use fabric_proto::block::{SLOT_COUNT, data_hash};
+use fabric_proto::Envelope;
+use fabric_proto::block::{self, SLOT_COUNT, data_hash};
 use fabric_proto::common::{Block, BlockMetadata, IdentifierHeader, MetadataSignature, SignatureHeader};
 use fabric_proto::metadata::{SignerHeader, last_config_index, parse_signatures_slot};
-use fabric_proto::{Envelope, block};
 use prost::Message as _;
 
 use super::envelope;
-use crate::words::{self, line};
+use crate::display::{self, line};
 
 /// The block, then the configuration in it if it is a configuration block.
 pub(super) fn describe(block: &Block, report: &mut String) {
@@ -67,7 +67,7 @@ fn signer(signature: &MetadataSignature) -> String {
         SignerHeader::Identifier(bytes) => IdentifierHeader::decode(bytes)
             .map_or_else(|_| malformed(), |header| format!("consenter {}", header.identifier)),
         SignerHeader::Signature(bytes) => {
-            SignatureHeader::decode(bytes).map_or_else(|_| malformed(), |header| words::identity(&header.creator))
+            SignatureHeader::decode(bytes).map_or_else(|_| malformed(), |header| display::identity(&header.creator))
         }
     }
 }

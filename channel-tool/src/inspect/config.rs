@@ -2,7 +2,7 @@
 
 use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 
-use crate::words::{line, policy_entry, value_lines};
+use crate::display::{line, policy_entry, value_lines};
 
 /// Every group with its version and mod_policy, then its values, policies and groups.
 pub(super) fn describe(tree: &ConfigTree, report: &mut String) {

@@ -8,8 +8,8 @@ use prost::Message as _;
 
 use super::{config, update};
 use crate::artifact::type_name;
+use crate::display::{self, indented, line};
 use crate::time;
-use crate::words::{self, indented, line};
 
 /// Headers, then the content.
 pub(super) fn describe(envelope: &Envelope, report: &mut String) {
@@ -64,7 +64,7 @@ fn describe_config(content: &ConfigContent, report: &mut String) {
 /// Type, size and sender in one line.
 pub(super) fn summary(envelope: &Envelope) -> String {
     let sender = match envelope.signature_header() {
-        Ok(header) => words::identity(&header.creator),
+        Ok(header) => display::identity(&header.creator),
         Err(EnvelopeError::SignatureHeaderNotSet) => "nobody".to_owned(),
         Err(why) => why.to_string(),
     };

@@ -6,7 +6,7 @@ use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
 use super::config::describe_group;
-use crate::words::{self, line};
+use crate::display::{self, line};
 
 /// Both sets, and who claims to have signed. Whether signatures are good depends on a configuration: `explain`.
 pub(super) fn describe(update: &SignedUpdate, report: &mut String) {
@@ -19,7 +19,7 @@ pub(super) fn describe(update: &SignedUpdate, report: &mut String) {
     line!(report, "config signatures: {}", signatures.len());
     for signature in signatures {
         let signer = SignatureHeader::decode(signature.signature_header.clone())
-            .map_or_else(|_| "an unreadable header".to_owned(), |header| words::identity(&header.creator));
+            .map_or_else(|_| "an unreadable header".to_owned(), |header| display::identity(&header.creator));
         line!(report, "  {signer}");
     }
 }

@@ -8,8 +8,8 @@ use fabric_proto::Envelope;
 
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
+use crate::display::line;
 use crate::explain::{Signers, check_consenters, check_members, describe_authority, describe_changes};
-use crate::words::line;
 use crate::{files, time};
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.

@@ -8,8 +8,8 @@ use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
 use crate::arguments::{SignArgs, WrapArgs};
+use crate::display::{self, line};
 use crate::msp_folder::SigningIdentity;
-use crate::words::{self, line};
 use crate::{files, time};
 
 /// Adds one signature to each file.
@@ -49,7 +49,7 @@ pub(super) fn wrap(arguments: &WrapArgs, report: &mut String) -> anyhow::Result<
     line!(report, "{}: {count} config signatures, sent by {sender}", out.display());
     for entry in &update.content().signatures {
         if let Ok(header) = SignatureHeader::decode(entry.signature_header.clone()) {
-            line!(report, "  {}", words::identity(&header.creator));
+            line!(report, "  {}", display::identity(&header.creator));
         }
     }
     Ok(())

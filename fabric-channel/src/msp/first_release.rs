@@ -4,7 +4,7 @@
 
 use fabric_proto::ecdsa::Curve;
 
-use crate::keys::public_key::KeyAlgorithm;
+use crate::keys::algorithm::KeyAlgorithm;
 use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
 use crate::msp::chain::CaTree;
 use crate::x509::certificate::Certificate;

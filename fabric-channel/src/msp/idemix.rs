@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::keys::public_key::{KeyAlgorithm, PublicKey};
+use crate::keys::algorithm::KeyAlgorithm;
+use crate::keys::public_key::PublicKey;
 use crate::msp::version::MspVersion;
 use crate::x509::pem;
 

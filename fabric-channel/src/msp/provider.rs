@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 
-use crate::keys::public_key::{KeyAlgorithm, SigningHash};
+use crate::keys::algorithm::KeyAlgorithm;
+use crate::keys::public_key::SigningHash;
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
 use crate::msp::first_release;
 use crate::msp::identity::{Identity, Roles, Standing};

@@ -8,18 +8,21 @@
 //! What counts as malformed follows Go's parser where peers would notice: trailing bytes, a negative serial number,
 //! differing inner and outer signature algorithms, a repeated extension, a known extension that does not parse.
 
+mod issuer;
+mod sanitise;
+
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_proto::der::{self, Bits, Elements, number};
-use fabric_proto::ecdsa::EcdsaSignature;
+use fabric_proto::der::{self, Elements, number};
 
-use crate::keys::public_key::{KeyAlgorithm, PublicKey, SignatureAlgorithm, signature_algorithm_of};
+use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_of};
+use crate::keys::public_key::PublicKey;
 use crate::x509::distinguished_name::DirectoryName;
 use crate::x509::error::{CertificateError, malformed};
-use crate::x509::extensions::{Extensions, read_frame};
-use crate::x509::{pem, signature_cache, time};
+use crate::x509::extensions::Extensions;
+use crate::x509::{pem, time};
 
 /// One certificate with its original bytes. Cloning is cheap; equality is equality of the DER.
 #[derive(Clone)]
@@ -199,82 +202,6 @@ impl Certificate {
     pub(crate) fn has_legacy_unit(&self) -> bool {
         self.0.subject.has_legacy_unit
     }
-
-    /// Does something stand behind the signature, or is the signature moved by bits that are declared unused? Go reads over the one and
-    /// undoes the other, so anybody can spell a certificate in these ways, and each spelling is an identity.
-    pub(crate) fn is_misspelled(&self) -> bool {
-        let as_issued = der::write(der::BIT_STRING, &[&[0], &self.0.signature[..]].concat());
-        let parts = Elements::new(&self.0.der).inside(der::SEQUENCE);
-        parts.is_some_and(|mut parts| (0..2).all(|_| parts.any().is_some()) && parts.rest() != as_issued)
-    }
-
-    /// True if this certificate's own signature is an ECDSA one, the only kind that is sanitised.
-    pub(crate) fn is_ecdsa_signed(&self) -> bool {
-        matches!(self.0.signature_algorithm, SignatureAlgorithm::Ecdsa(_))
-    }
-
-    /// True if `issuer` may sign certificates and has signed this one. Names and validity are not looked at.
-    pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
-        let algorithm = self.0.signature_algorithm;
-        issuer.may_sign_certificates()
-            && !algorithm.is_over_sha1()
-            && signature_cache::verdict([issuer.public_key().spki_der(), &self.0.der], || {
-                issuer.public_key().has_signed(algorithm, &self.0.to_be_signed, &self.0.signature)
-            })
-    }
-
-    /// True if Go might find that `issuer` has signed this certificate, and that cannot be checked here.
-    pub(crate) fn is_unverifiable_under(&self, issuer: &Self) -> bool {
-        let algorithm = self.0.signature_algorithm;
-        issuer.may_sign_certificates()
-            && !algorithm.is_over_sha1()
-            && issuer.public_key().cannot_judge(algorithm, &self.0.signature)
-    }
-
-    fn may_sign_certificates(&self) -> bool {
-        let extensions = &self.0.extensions;
-        let has_constraints = extensions.has_basic_constraints;
-        let constraints_allow = if self.0.version == VERSION_3 {
-            has_constraints && extensions.is_ca
-        } else {
-            !has_constraints || extensions.is_ca
-        };
-        constraints_allow && extensions.may_sign_certificates
-    }
-
-    /// The same certificate with a low-S signature; itself if it already has one. `issuer` must have signed it.
-    pub(crate) fn sanitised_by(&self, issuer: &Self) -> Result<Self, CertificateError> {
-        let KeyAlgorithm::Ecdsa(curve) = issuer.public_key().algorithm() else {
-            return Ok(self.clone());
-        };
-        let low = EcdsaSignature::parse_lenient(&self.0.signature)
-            .and_then(|signature| signature.encode_low_s(curve))
-            .ok_or_else(|| malformed("signature is not a DER encoded ECDSA signature"))?;
-        if low[..] == self.0.signature[..] {
-            return Ok(self.clone());
-        }
-        Self::from_der(&self.with_signature(&low)?)
-    }
-
-    /// The DER of this certificate with another signature value.
-    fn with_signature(&self, signature: &[u8]) -> Result<Vec<u8>, CertificateError> {
-        let frame = || malformed("frame of the certificate");
-        let outer = der::read_tagged(&self.0.der, der::SEQUENCE).ok_or_else(frame)?;
-        let to_be_signed = der::read(outer.content).ok_or_else(frame)?;
-        let algorithm = der::read(to_be_signed.rest).ok_or_else(frame)?;
-        check_for_older_parser(Elements::new(to_be_signed.content))
-            .ok_or_else(|| malformed("fields behind the key"))?;
-        let mut bit_string = Vec::with_capacity(signature.len() + 1);
-        bit_string.push(0);
-        bit_string.extend_from_slice(signature);
-        // It writes the identifier and its parameters, and nothing behind them.
-        let mut identifier = Elements::new(algorithm.content);
-        let written: Vec<u8> =
-            [identifier.any(), identifier.any()].into_iter().flatten().flat_map(|it| it.raw).copied().collect();
-        let algorithm = der::write(der::SEQUENCE, &written);
-        let content = [to_be_signed.raw, &algorithm, &der::write(der::BIT_STRING, &bit_string)].concat();
-        Ok(der::write(der::SEQUENCE, &content))
-    }
 }
 
 impl PartialEq for Certificate {
@@ -316,27 +243,6 @@ fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions
         None => Ok(Extensions::default()),
     }
 }
-
-/// Fabric reads a certificate a second time to sanitise it, and that parser looks behind the key whatever the version.
-fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
-    fields.optional(EXPLICIT_0)?;
-    for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {
-        fields.any()?;
-    }
-    for tag in [ISSUER_UNIQUE_ID, SUBJECT_UNIQUE_ID] {
-        if let Some(unique_id) = fields.older_optional(tag)? {
-            Bits::read(unique_id.rest())?;
-        }
-    }
-    if let Some(mut list) = fields.older_explicit(EXPLICIT_3, der::SEQUENCE)? {
-        while !list.is_empty() {
-            read_frame(&mut list)?;
-        }
-    }
-    Some(())
-}
-
-const FIELDS_FROM_SERIAL_TO_KEY: usize = 6;
 
 /// Version 3 as X.509 counts, from zero.
 const VERSION_3: i64 = 2;

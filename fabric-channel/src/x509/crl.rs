@@ -11,7 +11,7 @@ use fabric_proto::der::{self, Elements, number};
 use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
-use crate::keys::public_key::{SignatureAlgorithm, signature_algorithm_in_list};
+use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_list};
 use crate::x509::certificate::Certificate;
 use crate::x509::distinguished_name::is_legible_in_list;
 use crate::x509::extensions::read_frame;

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::keys::public_key::KeyError;
+use crate::keys::algorithm::KeyError;
 
 /// Why bytes are not a certificate that Fabric reads.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, number};
 
-use crate::x509::alternative_names::AlternativeNames;
+use crate::x509::alternative_names::{AlternativeNames, URI};
 use crate::x509::certificate_policies::CertificatePolicies;
 use crate::x509::distinguished_name::dotted;
 use crate::x509::error::{CertificateError, malformed};
@@ -182,5 +182,4 @@ const ANY_USAGE: &[u8] = &[0x55, 0x1d, 37, 0];
 const KEY_CERT_SIGN: usize = 5;
 
 const KEY_IDENTIFIER: u8 = 0x80;
-const URI: u8 = 0x86;
 const CONSTRUCTED_0: u8 = 0xa0;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
 
-use crate::x509::alternative_names::{AlternativeNames, ascii, is_domain};
+use crate::x509::alternative_names::{ADDRESS, AlternativeNames, DNS, EMAIL, URI, ascii, is_domain};
 use crate::x509::ip_networks::{Network, Networks};
 
 /// What an authority permits and excludes.
@@ -197,10 +197,6 @@ fn plain_part(text: &str) -> Option<(Vec<u8>, &str)> {
 
 const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
-const EMAIL: u8 = 0x81;
-const DNS: u8 = 0x82;
-const URI: u8 = 0x86;
-const ADDRESS: u8 = 0x87;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

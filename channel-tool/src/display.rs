@@ -18,7 +18,7 @@ use crate::time;
 /// Appends a line to a report.
 macro_rules! line {
     ($report:expr, $($part:tt)*) => {
-        crate::words::push_line($report, format_args!($($part)*))
+        crate::display::push_line($report, format_args!($($part)*))
     };
 }
 pub(crate) use line;

@@ -11,7 +11,7 @@ use fabric_channel::{Bundle, Identity, Policy, Shortfall, SignedData, SubShortfa
 use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
-use crate::words::{self, line};
+use crate::display::{self, line};
 
 /// The signatures of an update, judged.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Signers {
 }
 
 fn judge(current: &Bundle, entry: &SignedData<'_>) -> String {
-    let name = words::identity(entry.identity);
+    let name = display::identity(entry.identity);
     let identity = match current.msps().deserialise(entry.identity) {
         Ok(identity) => identity,
         Err(why) => return format!("{name}: does not count, {why}"),
@@ -55,7 +55,7 @@ fn judge(current: &Bundle, entry: &SignedData<'_>) -> String {
     if let Err(why) = identity.validity() {
         return format!("{name}: does not count, {why}");
     }
-    format!("{name}: good, {}", words::expiry(identity.certificate()))
+    format!("{name}: good, {}", display::expiry(identity.certificate()))
 }
 
 /// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.
@@ -141,7 +141,7 @@ fn governing_policy(tree: &ConfigTree, element: &ElementKey) -> Option<String> {
 
 fn policy_words(tree: &ConfigTree, path: &str) -> String {
     let entry = path.rsplit_once('/').and_then(|(group, name)| group_at(tree, group)?.policies.get(name));
-    entry.map_or_else(|| "not found".to_owned(), words::policy_entry)
+    entry.map_or_else(|| "not found".to_owned(), display::policy_entry)
 }
 
 fn group_at<'a>(tree: &'a ConfigTree, path: &str) -> Option<&'a Group> {

@@ -1,0 +1,99 @@
+//! Verification of an issuer's signature over a certificate or a revocation list.
+//!
+//! The signed object names the hash, and a high S is allowed. As in Go, MD5 is refused, and SHA-1 counts in revocation
+//! lists only. Contract §7.4 step 3.
+
+use aws_lc_rs::digest::{self, Digest};
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
+use fabric_proto::ecdsa::{Curve, EcdsaSignature};
+
+use super::PublicKey;
+use crate::keys::algorithm::{Hash, KeyAlgorithm, SignatureAlgorithm};
+use crate::keys::rsa_key::RsaKey;
+
+impl PublicKey {
+    /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
+    pub(crate) fn cannot_judge(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
+        let bits_min = match (self.0.algorithm, algorithm) {
+            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_misspelled_point(&self.0.key_octets),
+            (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPss(_) | SignatureAlgorithm::RsaPkcs1(Hash::Sha384)) => 2048,
+            (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPkcs1(_)) => 1024,
+            _ => return false,
+        };
+        RsaKey::read(&self.0.key_octets)
+            .is_some_and(|key| key.could_make(signature) && !(bits_min..=8192).contains(&key.bits()))
+    }
+
+    /// Verifies the signature over a certificate or a revocation list.
+    pub(crate) fn has_signed(&self, algorithm: SignatureAlgorithm, to_be_signed: &[u8], signature: &[u8]) -> bool {
+        if let (Some(key), SignatureAlgorithm::Ecdsa(hash)) = (&self.0.p224, algorithm) {
+            let digest = digest::digest(hash.algorithm(), to_be_signed);
+            // Unlike in Fabric's own signatures, nothing may follow the two integers.
+            let parsed = EcdsaSignature::parse_strict(signature);
+            return parsed.is_some_and(|parsed| key.verifies(digest.as_ref(), &parsed));
+        }
+        let kind = self.0.algorithm;
+        if let (KeyAlgorithm::Ecdsa(_), SignatureAlgorithm::Ecdsa(Hash::Sha1), Some(key)) =
+            (kind, algorithm, &self.0.fabric_key)
+        {
+            // The library has SHA-1 for some curves only. To ECDSA a digest is a number, which zeros in front do not change.
+            let padded = [&[0; 12], digest::digest(Hash::Sha1.algorithm(), to_be_signed).as_ref()].concat();
+            let digest = Digest::import_less_safe(&padded, &digest::SHA256);
+            return digest.is_ok_and(|digest| key.verify_digest_sig(&digest, signature).is_ok());
+        }
+        if kind == KeyAlgorithm::Rsa && !RsaKey::read(&self.0.key_octets).is_some_and(|key| key.could_make(signature)) {
+            return false;
+        }
+        let Some(verification) = certificate_verification_of(kind, algorithm) else {
+            return false;
+        };
+        // The usual hash is the one for which the key is parsed already.
+        let is_parsed = matches!(algorithm, SignatureAlgorithm::Ecdsa(Hash::Sha256) | SignatureAlgorithm::Ed25519);
+        let outcome = match &self.0.fabric_key {
+            Some(key) if is_parsed => key.verify_sig(to_be_signed, signature),
+            _ => UnparsedPublicKey::new(verification, &self.0.key_octets).verify(to_be_signed, signature),
+        };
+        outcome.is_ok()
+    }
+}
+
+/// An Ed25519 point whose `y` is not below 2^255 - 19, or whose `x` is zero and has a sign. Go takes these, the library does not.
+fn is_misspelled_point(octets: &[u8]) -> bool {
+    match octets {
+        [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
+        [1, between @ .., 0x80] => between == [0; 30],
+        _ => false,
+    }
+}
+
+/// What verifies a certificate's signature; `None` if key and signature do not belong together or are not supported.
+fn certificate_verification_of(
+    key: KeyAlgorithm,
+    algorithm: SignatureAlgorithm,
+) -> Option<&'static dyn VerificationAlgorithm> {
+    use SignatureAlgorithm as Signed;
+    Some(match (key, algorithm) {
+        (KeyAlgorithm::Ecdsa(Curve::P256), Signed::Ecdsa(Hash::Sha256)) => &signature::ECDSA_P256_SHA256_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P256), Signed::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P256_SHA384_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P256), Signed::Ecdsa(Hash::Sha512)) => &signature::ECDSA_P256_SHA512_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P384), Signed::Ecdsa(Hash::Sha256)) => &signature::ECDSA_P384_SHA256_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P384), Signed::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P384_SHA384_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P384), Signed::Ecdsa(Hash::Sha512)) => &signature::ECDSA_P384_SHA512_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P521), Signed::Ecdsa(Hash::Sha256)) => &signature::ECDSA_P521_SHA256_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P521), Signed::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P521_SHA384_ASN1,
+        (KeyAlgorithm::Ecdsa(Curve::P521), Signed::Ecdsa(Hash::Sha512)) => &signature::ECDSA_P521_SHA512_ASN1,
+        (KeyAlgorithm::Ed25519, Signed::Ed25519) => &signature::ED25519,
+        (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha1)) => &signature::RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY,
+        (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha256)) => {
+            &signature::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY
+        }
+        (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha384)) => &signature::RSA_PKCS1_2048_8192_SHA384,
+        (KeyAlgorithm::Rsa, Signed::RsaPkcs1(Hash::Sha512)) => {
+            &signature::RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY
+        }
+        (KeyAlgorithm::Rsa, Signed::RsaPss(Hash::Sha256)) => &signature::RSA_PSS_2048_8192_SHA256,
+        (KeyAlgorithm::Rsa, Signed::RsaPss(Hash::Sha384)) => &signature::RSA_PSS_2048_8192_SHA384,
+        (KeyAlgorithm::Rsa, Signed::RsaPss(Hash::Sha512)) => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
