@@ -17,7 +17,7 @@ pub use crate::msp::first_release::Unsupported;
 /// Why this identity would count for nothing there.
 #[must_use]
 pub fn of_identity(identity: &Identity) -> Option<Unsupported> {
-    identity.standing().unsupported.or(has_p224_key(identity.certificate()).then_some(Unsupported::P224))
+    identity.validation().unsupported.or(has_p224_key(identity.certificate()).then_some(Unsupported::P224))
 }
 
 /// Why this MSP could not be set up there.

@@ -74,7 +74,7 @@ pub(crate) fn describe_authority(current: &Bundle, changed: &[ElementKey], signe
         line!(report, "  {path}: {}", policy_words(current.tree(), &path));
         elements.iter().for_each(|element| line!(report, "    for {element}"));
         match current.policies().policy(&path) {
-            Some(policy) => describe_standing(policy, signers, report),
+            Some(policy) => describe_satisfaction(policy, signers, report),
             None => line!(report, "    no such policy: nobody can change these"),
         }
     }
@@ -89,17 +89,17 @@ fn is_listed(changed: &[ElementKey], element: &ElementKey) -> bool {
     changed.iter().any(|other| other.kind() == ElementKind::Group && Some(other.path()) == parent)
 }
 
-fn describe_standing(policy: &Policy, signers: &Signers, report: &mut String) {
-    let standing = standing(&policy.shortfall(&signers.good));
+fn describe_satisfaction(policy: &Policy, signers: &Signers, report: &mut String) {
+    let progress = progress(&policy.shortfall(&signers.good));
     if policy.is_satisfied_by(&signers.good) {
-        line!(report, "    satisfied: {standing}");
+        line!(report, "    satisfied: {progress}");
     } else {
-        line!(report, "    not satisfied: {standing}");
+        line!(report, "    not satisfied: {progress}");
     }
 }
 
 /// `needs Admins of 2 of Org1, Org2: 1 signed (Org1), missing 1 of Org2 (1 of (an admin of Org2MSP))`
-fn standing(shortfall: &Shortfall) -> String {
+fn progress(shortfall: &Shortfall) -> String {
     let (sub_policy, needed, satisfied, missing) = match shortfall {
         Shortfall::Rule(rule) => return format!("needs {rule}"),
         Shortfall::SubPolicies { sub_policy, needed, satisfied, missing } => (sub_policy, *needed, satisfied, missing),
@@ -123,7 +123,7 @@ fn missing_part(part: &SubShortfall) -> String {
     match &part.why {
         None => format!("{} (it has no such policy)", part.group),
         Some(Shortfall::Rule(rule)) => format!("{} ({rule})", part.group),
-        Some(deeper) => format!("{} ({})", part.group, standing(deeper)),
+        Some(deeper) => format!("{} ({})", part.group, progress(deeper)),
     }
 }
 

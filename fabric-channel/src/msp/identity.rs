@@ -24,15 +24,15 @@ pub struct Identity(Arc<Parts>);
 struct Parts {
     key: IdentityKey,
     certificate: Certificate,
-    standing: Standing,
+    validation: Validation,
     units: Vec<OuIdentifier>,
     roles: Roles,
     signing_hash: SigningHash,
 }
 
 /// Whether an identity is valid: here, and for the first release.
-pub(crate) struct Standing {
-    pub(crate) judgement: Result<(), InvalidIdentity>,
+pub(crate) struct Validation {
+    pub(crate) validity: Result<(), InvalidIdentity>,
     pub(crate) unsupported: Option<Unsupported>,
 }
 
@@ -59,7 +59,7 @@ impl Identity {
         identifier: &[u8],
         roles: Roles,
         units: Vec<OuIdentifier>,
-        standing: Standing,
+        validation: Validation,
         signing_hash: SigningHash,
         certificate: Certificate,
     ) -> Self {
@@ -67,7 +67,7 @@ impl Identity {
         Self(Arc::new(Parts {
             key: IdentityKey { msp_id, identifier },
             certificate,
-            standing,
+            validation,
             units,
             roles,
             signing_hash,
@@ -97,11 +97,11 @@ impl Identity {
     /// # Errors
     /// [`InvalidIdentity`], the first rule it breaks.
     pub fn validity(&self) -> Result<(), InvalidIdentity> {
-        self.0.standing.judgement.clone()
+        self.0.validation.validity.clone()
     }
 
-    pub(crate) fn standing(&self) -> &Standing {
-        &self.0.standing
+    pub(crate) fn validation(&self) -> &Validation {
+        &self.0.validation
     }
 
     /// Its organizational units with the chain that vouches for them; empty if there is no chain.

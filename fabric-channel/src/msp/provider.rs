@@ -17,7 +17,7 @@ use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::public_key::SigningHash;
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
 use crate::msp::first_release;
-use crate::msp::identity::{Identity, Roles, Standing};
+use crate::msp::identity::{Identity, Roles, Validation};
 use crate::msp::identity_error::{IdentityError, InvalidIdentity};
 use crate::msp::node_ous::{NodeOus, OuIdentifier};
 use crate::msp::version::MspVersion;
@@ -114,13 +114,13 @@ impl Msp {
             // A policy may name it all the same.
             Err(_) => first_release::under(&self.authorities, &certificate),
         };
-        let judgement = self.judge_under(&certificate, chain, &units);
+        let validity = self.judge_under(&certificate, chain, &units);
         Ok(Identity::new(
             self.id.clone(),
             identifier.as_ref(),
-            self.roles_of(&certificate, judgement.is_ok(), &units),
+            self.roles_of(&certificate, validity.is_ok(), &units),
             units,
-            Standing { judgement, unsupported },
+            Validation { validity, unsupported },
             self.signing_hash,
             certificate,
         ))
