@@ -16,7 +16,7 @@ use crate::arguments::ExplainArgs;
 use crate::artifact::read_bundle;
 use crate::display::line;
 use crate::{files, time};
-pub(crate) use authorisation::{Signers, describe_authority};
+pub(crate) use authorisation::{Signers, describe_authorisation};
 pub(crate) use changes::describe_changes;
 
 /// Explains an update; fails if it would be refused.
@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     let envelope = Envelope::decode(update.to_unsigned_envelope()).with_context(name)?;
     let outcome = Outcome::of(&current, &envelope, expiry).context("would be refused whoever signs it")?;
     describe_changes(current.tree(), outcome.tree(), report);
-    describe_authority(&current, outcome.changed(), &signers, report);
+    describe_authorisation(&current, outcome.changed(), &signers, report);
     outcome.config().map_err(Clone::clone).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;

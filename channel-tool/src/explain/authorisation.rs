@@ -32,7 +32,7 @@ impl Signers {
         let entries: Vec<_> = entries.collect();
         let signed: Vec<SignedData<'_>> =
             entries.iter().map(|(data, identity, signature)| SignedData { data, identity, signature }).collect();
-        let lines = signed.iter().map(|entry| judge(current, entry)).collect();
+        let lines = signed.iter().map(|entry| describe_signature(current, entry)).collect();
         Self { good: current.msps().distinct_signers(&signed), lines }
     }
 
@@ -43,7 +43,7 @@ impl Signers {
     }
 }
 
-fn judge(current: &Bundle, entry: &SignedData<'_>) -> String {
+fn describe_signature(current: &Bundle, entry: &SignedData<'_>) -> String {
     let name = display::identity(entry.identity);
     let identity = match current.msps().deserialise(entry.identity) {
         Ok(identity) => identity,
@@ -59,7 +59,7 @@ fn judge(current: &Bundle, entry: &SignedData<'_>) -> String {
 }
 
 /// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.
-pub(crate) fn describe_authority(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut String) {
+pub(crate) fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut String) {
     let mut by_policy: BTreeMap<String, Vec<&ElementKey>> = BTreeMap::new();
     let mut ungoverned = Vec::new();
     for element in changed {

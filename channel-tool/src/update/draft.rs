@@ -9,7 +9,7 @@ use fabric_proto::Envelope;
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
 use crate::display::line;
-use crate::explain::{Signers, check_consenters, check_members, describe_authority, describe_changes};
+use crate::explain::{Signers, check_consenters, check_members, describe_authorisation, describe_changes};
 use crate::{files, time};
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.
@@ -27,7 +27,7 @@ pub(super) fn write_draft(
     let outcome = Outcome::of(&current, &envelope, expiry).context("this update would be refused whoever signs it")?;
     describe_changes(current.tree(), outcome.tree(), report);
     let next = outcome.config().map_err(Clone::clone).context("this update would be refused whoever signs it")?;
-    describe_authority(&current, outcome.changed(), &Signers::default(), report);
+    describe_authorisation(&current, outcome.changed(), &Signers::default(), report);
     check_consenters(&current, next, report);
     check_members(&current, next, report);
     files::write(&arguments.out, &bytes)?;

@@ -49,7 +49,7 @@ impl Outcome {
         let open = Open::new(current)?;
         let proposed = update::propose(&open.bundle, envelope)?;
         let tree = open.restore(proposed.config(), current);
-        let validity = open.judge(current, &tree, envelope, expiry);
+        let validity = open.validate(current, &tree, envelope, expiry);
         Ok(Self { tree, changed: proposed.changed().to_vec(), validity })
     }
 
@@ -131,7 +131,7 @@ impl Open {
         }
     }
 
-    fn judge(
+    fn validate(
         &self,
         current: &Bundle,
         tree: &ConfigTree,

@@ -51,7 +51,7 @@ impl PreparedKey {
 
 /// A signature that a prepared key is said to have made.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct PendingSignature {
     key: Arc<PreparedKey>,
     // Modulo the order: the signature, and what was signed.
     r: Scalar,
@@ -61,7 +61,7 @@ pub(crate) struct Claim {
     is_good: Option<bool>,
 }
 
-impl Claim {
+impl PendingSignature {
     /// A signature over what has this digest, of 32 octets. None if it cannot be one: `r` and `s` are from 1 to the order less one.
     pub(crate) fn new(key: Arc<PreparedKey>, digest: &Digest, signature: &EcdsaSignature<'_>) -> Option<Self> {
         let (mut r, mut s) = signature.padded::<32>()?;
@@ -92,20 +92,20 @@ impl Claim {
 }
 
 /// Verifies signatures; together they share divisions. Takes 5 KiB for each meanwhile.
-pub(crate) fn verify_all(claims: &mut [&mut Claim]) {
-    let mut s_inverses: Vec<Scalar> = claims.iter().map(|claim| claim.s).collect();
+pub(crate) fn verify_all(batch: &mut [&mut PendingSignature]) {
+    let mut s_inverses: Vec<Scalar> = batch.iter().map(|pending| pending.s).collect();
     Scalar::batch_invert(&mut s_inverses);
-    let summands = |(claim, s_inverse): (&&mut Claim, Scalar)| {
+    let summands = |(pending, s_inverse): (&&mut PendingSignature, Scalar)| {
         let factor = |scalar: Scalar| limbs(&(scalar * s_inverse).encode32());
         let mut summands = Vec::with_capacity(2 * multiples::ROWS);
-        summands.extend(BASE_POINT.summands(factor(claim.e)));
-        summands.extend(claim.key.0.summands(factor(claim.r)));
+        summands.extend(BASE_POINT.summands(factor(pending.e)));
+        summands.extend(pending.key.0.summands(factor(pending.r)));
         summands
     };
-    let mut sums: Vec<Vec<Point>> = claims.iter().zip(s_inverses).map(summands).collect();
+    let mut sums: Vec<Vec<Point>> = batch.iter().zip(s_inverses).map(summands).collect();
     point::add_neighbours(&mut sums);
-    for (claim, points) in claims.iter_mut().zip(sums) {
-        claim.is_good = Some(claim.agrees_with(&points.into_iter().collect()));
+    for (pending, points) in batch.iter_mut().zip(sums) {
+        pending.is_good = Some(pending.agrees_with(&points.into_iter().collect()));
     }
 }
 
@@ -171,9 +171,9 @@ mod tests {
         let digest = Digest::import_less_safe(&e.to_repr(), &SHA256).unwrap();
         let library = ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).unwrap();
         let expected = library.verify_digest_sig(&digest, &encoded).is_ok();
-        let claim = EcdsaSignature::parse_lenient(&encoded)
-            .and_then(|signature| Claim::new(Arc::new(PreparedKey::new(key)), &digest, &signature));
-        let is_good = claim.is_some_and(Claim::verify);
+        let pending = EcdsaSignature::parse_lenient(&encoded)
+            .and_then(|signature| PendingSignature::new(Arc::new(PreparedKey::new(key)), &digest, &signature));
+        let is_good = pending.is_some_and(PendingSignature::verify);
         assert_eq!(is_good, expected, "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");
         is_good
     }
@@ -251,10 +251,10 @@ mod tests {
 
     #[test]
     fn many_together_have_the_verdicts_that_each_has_alone() {
-        let claim = |key: &Arc<PreparedKey>, [r, s, e]: [Scalar; 3]| {
+        let pending = |key: &Arc<PreparedKey>, [r, s, e]: [Scalar; 3]| {
             let least_first = |scalar: Scalar| scalar.to_repr().into_iter().rev().collect::<Vec<u8>>();
             let [r, s, e] = [r, s, e].map(|scalar| super::Scalar::decode(&least_first(scalar)).unwrap());
-            Claim { key: key.clone(), r, s, e, is_good: None }
+            PendingSignature { key: key.clone(), r, s, e, is_good: None }
         };
         let prepared = |secret: Scalar| {
             let key = ProjectivePoint::GENERATOR * secret;
@@ -263,7 +263,7 @@ mod tests {
         // The only two summands are 5 G and Q, next to each other: the same point, then opposite ones.
         let five = Scalar::from(5_u64);
         let r = x_of(ProjectivePoint::GENERATOR * five.double());
-        let mut claims = vec![claim(&prepared(five), [r, r, r * five]), claim(&prepared(-five), [r, r, r * five])];
+        let mut batch = vec![pending(&prepared(five), [r, r, r * five]), pending(&prepared(-five), [r, r, r * five])];
         let mut expected = vec![true, false];
         let mut scalars = scalars();
         let secret = scalars.next().unwrap();
@@ -273,11 +273,11 @@ mod tests {
             let r = x_of(ProjectivePoint::GENERATOR * k);
             let s = (e + r * secret) * k.invert().unwrap();
             let is_good = number % 3 != 0;
-            claims.push(claim(&key, [r, s, if is_good { e } else { other }]));
+            batch.push(pending(&key, [r, s, if is_good { e } else { other }]));
             expected.push(is_good);
         }
-        verify_all(&mut claims.iter_mut().collect::<Vec<_>>());
-        assert_eq!(claims.into_iter().map(Claim::verify).collect::<Vec<_>>(), expected);
+        verify_all(&mut batch.iter_mut().collect::<Vec<_>>());
+        assert_eq!(batch.into_iter().map(PendingSignature::verify).collect::<Vec<_>>(), expected);
     }
 
     /// x is compared modulo the order. Fewer than one signature in 2^128 has a larger one, so they are made here.

@@ -28,7 +28,7 @@ impl FrequentKey {
 
     /// The table to verify the next signature with, if the key has one by now.
     pub(crate) fn prepared(&self) -> Option<Arc<PreparedKey>> {
-        if !TABLES.holds() {
+        if !TABLES.allows_tables() {
             return None;
         }
         if let Some(prepared) = PREPARED.get(&self.octets) {

@@ -114,7 +114,7 @@ impl Msp {
             // A policy may name it all the same.
             Err(_) => first_release::under(&self.authorities, &certificate),
         };
-        let validity = self.judge_under(&certificate, chain, &units);
+        let validity = self.validate_with(&certificate, chain, &units);
         Ok(Identity::new(
             self.id.clone(),
             identifier.as_ref(),
@@ -127,14 +127,14 @@ impl Msp {
     }
 
     /// The rules of contract §7.4 that make an identity valid.
-    pub(crate) fn judge(&self, certificate: &Certificate) -> Result<(), InvalidIdentity> {
+    pub(crate) fn validate(&self, certificate: &Certificate) -> Result<(), InvalidIdentity> {
         let chain = self.identity_chain(certificate);
         let units = self.units_under(certificate, chain.as_deref().unwrap_or_default());
-        self.judge_under(certificate, chain, &units)
+        self.validate_with(certificate, chain, &units)
     }
 
     /// The same rules, in Fabric's order, with chain and units already at hand.
-    fn judge_under(
+    fn validate_with(
         &self,
         certificate: &Certificate,
         chain: Result<Chain, InvalidIdentity>,

@@ -257,7 +257,7 @@ impl Msp {
 
     fn check_admin(&self, certificate: &Certificate) -> Result<(), InvalidIdentity> {
         if !self.node_ous.is_enabled() {
-            return self.judge(certificate);
+            return self.validate(certificate);
         }
         let chain = self.identity_chain(certificate).unwrap_or_default();
         let marked = self.node_ous.roles(&self.units_under(certificate, &chain));
@@ -265,7 +265,7 @@ impl Msp {
             let may_administer = marked.client || marked.admin;
             return may_administer.then_some(()).ok_or(InvalidIdentity::AdminWithoutRole);
         }
-        self.judge(certificate)?;
+        self.validate(certificate)?;
         marked.client.then_some(()).ok_or(InvalidIdentity::AdminWithoutRole)
     }
 

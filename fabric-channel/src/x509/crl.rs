@@ -100,7 +100,7 @@ impl RevocationList {
         let authority = self.authority_key_id.as_deref().ok_or(CrlError::NoAuthorityKeyId)?;
         Ok(issuer.subject_key_id() == Some(authority)
             && self.revoked_serials.contains(certificate.serial())
-            && (issuer.public_key().cannot_judge(self.signature_algorithm, &self.signature)
+            && (issuer.public_key().cannot_verify(self.signature_algorithm, &self.signature)
                 || issuer.public_key().has_signed(self.signature_algorithm, &self.to_be_signed, &self.signature)))
     }
 }

@@ -8,8 +8,8 @@ use quick_cache::sync::Cache;
 
 use crate::limits::KNOWN_SIGNATURES_MAX;
 
-/// The verdict on a key and a certificate; `judge` is asked if nobody has asked lately. It must depend on these bytes alone.
-pub(crate) fn verdict([key, certificate]: [&[u8]; 2], judge: impl FnOnce() -> bool) -> bool {
+/// The verdict on a key and a certificate; `verify` is asked if nobody has asked lately. It must depend on these bytes alone.
+pub(crate) fn verdict([key, certificate]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());
     context.update(key);
@@ -17,7 +17,7 @@ pub(crate) fn verdict([key, certificate]: [&[u8]; 2], judge: impl FnOnce() -> bo
     let mut digest = [0; 32];
     digest.copy_from_slice(context.finish().as_ref());
     KNOWN.get(&digest).unwrap_or_else(|| {
-        let verdict = judge();
+        let verdict = verify();
         KNOWN.insert(digest, verdict);
         verdict
     })

@@ -13,7 +13,7 @@ use crate::keys::rsa_key::RsaKey;
 
 impl PublicKey {
     /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
-    pub(crate) fn cannot_judge(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
+    pub(crate) fn cannot_verify(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
         let bits_min = match (self.0.algorithm, algorithm) {
             (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_misspelled_point(&self.0.key_octets),
             (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPss(_) | SignatureAlgorithm::RsaPkcs1(Hash::Sha384)) => 2048,

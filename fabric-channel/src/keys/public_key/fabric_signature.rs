@@ -11,7 +11,7 @@ use thiserror::Error;
 use super::PublicKey;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::cross_check::TABLES;
-use crate::keys::prepared_key::{self, Claim};
+use crate::keys::prepared_key::{self, PendingSignature};
 use crate::keys::table_cache::FrequentKey;
 
 /// The hash over which the members of an MSP make ECDSA signatures.
@@ -98,11 +98,12 @@ impl PublicKey {
             return Ok(Verification::Done(good_or_wrong(key.verifies(digest.as_ref(), &parsed))));
         }
         let key = key?;
-        let claim = frequent.and_then(FrequentKey::prepared).and_then(|table| Claim::new(table, &digest, &parsed));
-        let question = Question { key: self.clone(), digest, signature: parsed.encode() };
-        Ok(match claim {
-            Some(claim) => Verification::Claimed(claim, Box::new(question)),
-            None => Verification::Done(good_or_wrong(question.ask(key))),
+        let pending =
+            frequent.and_then(FrequentKey::prepared).and_then(|table| PendingSignature::new(table, &digest, &parsed));
+        let check = LibraryCheck { key: self.clone(), digest, signature: parsed.encode() };
+        Ok(match pending {
+            Some(pending) => Verification::Pending(pending, Box::new(check)),
+            None => Verification::Done(good_or_wrong(check.verify(key))),
         })
     }
 }
@@ -112,19 +113,19 @@ impl PublicKey {
 pub(crate) enum Verification {
     Done(Result<(), SignatureError>),
     /// The mathematics is left.
-    Claimed(Claim, Box<Question>),
+    Pending(PendingSignature, Box<LibraryCheck>),
 }
 
 /// What the library is asked about a signature.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct LibraryCheck {
     key: PublicKey,
     digest: Digest,
     signature: Vec<u8>,
 }
 
-impl Question {
-    fn ask(&self, key: &ParsedPublicKey) -> bool {
+impl LibraryCheck {
+    fn verify(&self, key: &ParsedPublicKey) -> bool {
         key.verify_digest_sig(&self.digest, &self.signature).is_ok()
     }
 }
@@ -132,20 +133,20 @@ impl Question {
 impl Verification {
     /// Does what is left for these.
     pub(crate) fn finish_all<'a>(verifications: impl Iterator<Item = &'a mut Self>) {
-        let claims = verifications.filter_map(|verification| match verification {
+        let batch = verifications.filter_map(|verification| match verification {
             Self::Done(_) => None,
-            Self::Claimed(claim, _) => Some(claim),
+            Self::Pending(pending, _) => Some(pending),
         });
-        prepared_key::verify_all(&mut claims.collect::<Vec<_>>());
+        prepared_key::verify_all(&mut batch.collect::<Vec<_>>());
     }
 
     /// The verdict; what is left is done for it.
     pub(crate) fn verdict(self) -> Result<(), SignatureError> {
         match self {
             Self::Done(verdict) => verdict,
-            Self::Claimed(claim, question) => {
-                let by_library = || question.key.0.fabric_key.as_ref().is_some_and(|key| question.ask(key));
-                good_or_wrong(TABLES.confirm(claim.verify(), by_library))
+            Self::Pending(pending, check) => {
+                let by_library = || check.key.0.fabric_key.as_ref().is_some_and(|key| check.verify(key));
+                good_or_wrong(TABLES.confirm(pending.verify(), by_library))
             }
         }
     }
@@ -178,7 +179,7 @@ mod tests {
                 let signature = signature.normalize_s().to_der();
                 for (message, verdict) in [(&message[..], Ok(())), (b"another", Err(SignatureError::Wrong))] {
                     let begun = key.begin_verifying(signing_hash, message, signature.as_bytes());
-                    assert!(number < 100 || matches!(begun, Verification::Claimed(..)), "by tables");
+                    assert!(number < 100 || matches!(begun, Verification::Pending(..)), "by tables");
                     assert_eq!(begun.verdict(), verdict, "{number}");
                     assert_eq!(key.verify_over(signing_hash, message, signature.as_bytes()), verdict, "{number}");
                 }

@@ -19,7 +19,7 @@ impl Certificate {
         let algorithm = self.0.signature_algorithm;
         issuer.may_sign_certificates()
             && !algorithm.is_over_sha1()
-            && issuer.public_key().cannot_judge(algorithm, &self.0.signature)
+            && issuer.public_key().cannot_verify(algorithm, &self.0.signature)
     }
 
     fn may_sign_certificates(&self) -> bool {
