@@ -147,7 +147,7 @@ fn begin_with(
     };
     let creator = config.msps().deserialise(&header.creator).ok();
     if let Some(now) = now
-        && has_expiry(config)
+        && config.bundle().orderer().is_some_and(|orderer| orderer.capabilities.has_expiry_check())
         && end_of_certificate(creator.as_ref(), &header.creator).is_some_and(|end| end <= now)
     {
         return Err(FilterReject::Expired);
@@ -218,15 +218,6 @@ pub fn check_size(config: &ChannelConfig, envelope: &Envelope) -> Result<(), Fil
         return Err(FilterReject::TooLarge { size, size_max });
     }
     Ok(())
-}
-
-/// From V1_1: expired certificates are refused.
-fn has_expiry(config: &ChannelConfig) -> bool {
-    let has_any = |names: &[&str]| {
-        let orderer = config.bundle().orderer();
-        orderer.is_some_and(|orderer| orderer.capabilities.names().any(|name| names.contains(&name)))
-    };
-    has_any(&["V1_1", "V1_4_2", "V2_0"])
 }
 
 impl fmt::Display for Unsatisfied {

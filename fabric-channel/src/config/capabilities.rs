@@ -42,9 +42,9 @@ impl ChannelCapabilities {
     pub fn msp_version(&self) -> MspVersion {
         if self.0.contains("V3_0") {
             MspVersion::V3_0
-        } else if self.has_any(&["V1_4_3", "V2_0"]) {
+        } else if has_any(&self.0, &["V1_4_3", "V2_0"]) {
             MspVersion::V1_4_3
-        } else if self.has_any(&["V1_3", "V1_4_2"]) {
+        } else if has_any(&self.0, &["V1_3", "V1_4_2"]) {
             MspVersion::V1_3
         } else if self.0.contains("V1_1") {
             MspVersion::V1_1
@@ -62,17 +62,13 @@ impl ChannelCapabilities {
     /// From V1_4_2: orderer organizations may name their own endpoints.
     #[must_use]
     pub fn has_org_endpoints(&self) -> bool {
-        self.has_any(&["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
+        has_any(&self.0, &["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
     }
 
     /// From V1_4_2: the consensus type may change, step by step and in maintenance.
     #[must_use]
     pub fn has_type_migration(&self) -> bool {
-        self.has_any(&["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
-    }
-
-    fn has_any(&self, names: &[&str]) -> bool {
-        names.iter().any(|name| self.0.contains(*name))
+        has_any(&self.0, &["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
     }
 }
 
@@ -92,10 +88,15 @@ impl OrdererCapabilities {
         first_unknown(&self.0, &["V1_1", "V1_4_2", "V2_0"])
     }
 
+    /// From V1_1: envelopes with an expired creator certificate are refused.
+    pub(crate) fn has_expiry_check(&self) -> bool {
+        has_any(&self.0, &["V1_1", "V1_4_2", "V2_0"])
+    }
+
     /// From V1_4_2: the channel may be put into maintenance.
     #[must_use]
     pub fn has_maintenance(&self) -> bool {
-        ["V1_4_2", "V2_0"].iter().any(|name| self.0.contains(*name))
+        has_any(&self.0, &["V1_4_2", "V2_0"])
     }
 }
 
@@ -112,8 +113,12 @@ impl ApplicationCapabilities {
     /// From V1_2: the application group may carry access control lists.
     #[must_use]
     pub fn has_acls(&self) -> bool {
-        ["V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"].iter().any(|name| self.0.contains(*name))
+        has_any(&self.0, &["V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"])
     }
+}
+
+fn has_any(names: &BTreeSet<String>, wanted: &[&str]) -> bool {
+    wanted.iter().any(|name| names.contains(*name))
 }
 
 fn first_unknown<'a>(names: &'a BTreeSet<String>, known: &[&str]) -> Option<&'a str> {

@@ -21,7 +21,7 @@ use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
 use crate::msp::manager::Msps;
-use crate::policy::block_validation::{BlockPolicy, derived_bft_policy};
+use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
 
 /// The configuration of a channel that this service can order. Cloning is cheap enough for once per configuration.
 #[derive(Debug, Clone)]
@@ -279,8 +279,7 @@ impl ChannelConfig {
         let Some(mapping) = &self.orderer.consenter_mapping else {
             return false;
         };
-        let entries = mapping.consenter_mapping.iter();
-        let derived = derived_bft_policy(entries.map(|entry| (entry.msp_id.as_str(), &entry.identity[..])));
+        let derived = policy_of_mapping(mapping);
         let configured = self
             .bundle
             .config()

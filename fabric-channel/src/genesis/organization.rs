@@ -11,6 +11,7 @@ use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{
     FabricCryptoConfig, FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig, MspPrincipal, MspRole,
 };
+use fabric_proto::protos::{AnchorPeer, AnchorPeers};
 use prost::Message as _;
 
 use crate::policy::builder::{n_out_of, signature_policy, signed_by};
@@ -147,4 +148,10 @@ fn node_ous(certifier: &Bytes) -> FabricNodeOUs {
         admin_ou_identifier: unit("admin"),
         orderer_ou_identifier: unit("orderer"),
     }
+}
+
+/// The value AnchorPeers of an organization's group.
+pub(crate) fn anchor_peers(addresses: &[(String, u16)]) -> AnchorPeers {
+    let peer = |(host, port): &(String, u16)| AnchorPeer { host: host.clone(), port: (*port).into() };
+    AnchorPeers { anchor_peers: addresses.iter().map(peer).collect() }
 }

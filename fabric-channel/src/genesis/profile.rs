@@ -15,7 +15,6 @@ use fabric_proto::common::{
     OrdererAddresses, Orderers, Payload, Policy, SignatureHeader,
 };
 use fabric_proto::orderer::{BatchSize as BatchSizeMessage, BatchTimeout, ChannelRestrictions, ConsensusType};
-use fabric_proto::protos::{AnchorPeer, AnchorPeers};
 use fabric_proto::{ChannelId, metadata};
 use prost::Message;
 use prost_types::Timestamp;
@@ -25,7 +24,7 @@ use crate::config::channel_config::{ChannelConfig, ConfigError};
 use crate::config::go_duration;
 use crate::config::orderer_group::BatchSize;
 use crate::genesis::organization::{
-    ApplicationOrganizationProfile, MetaRule, OrdererOrganizationProfile, implicit_meta,
+    ApplicationOrganizationProfile, MetaRule, OrdererOrganizationProfile, anchor_peers, implicit_meta,
 };
 use crate::policy::block_validation::derived_bft_policy;
 
@@ -253,11 +252,6 @@ fn wrap(channel_id: &ChannelId, config: &Config, created_unix_s: i64, nonce: [u8
 fn transaction_id(nonce: &[u8]) -> String {
     let hash = digest::digest(&digest::SHA256, nonce);
     hash.as_ref().iter().map(|octet| format!("{octet:02x}")).collect()
-}
-
-fn anchor_peers(addresses: &[(String, u16)]) -> AnchorPeers {
-    let peer = |(host, port): &(String, u16)| AnchorPeer { host: host.clone(), port: (*port).into() };
-    AnchorPeers { anchor_peers: addresses.iter().map(peer).collect() }
 }
 
 /// One capability in the bytes that Fabric writes: the empty message under the name is spelled out, which an

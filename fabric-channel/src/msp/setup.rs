@@ -153,12 +153,9 @@ impl Msp {
     }
 
     fn read_tls_authorities(&self, config: &FabricMspConfig) -> Result<CaTree, MspError> {
-        let read = |list: &[Bytes], what: &str| -> Result<Vec<Certificate>, MspError> {
-            list.iter().enumerate().map(|(index, pem)| read_certificate(pem, &self.id, what, index)).collect()
-        };
         let tree = CaTree::new(
-            read(&config.tls_root_certs, "TLS root certificate")?,
-            read(&config.tls_intermediate_certs, "TLS intermediate certificate")?,
+            read_certificates(&config.tls_root_certs, &self.id, "TLS root certificate")?,
+            read_certificates(&config.tls_intermediate_certs, &self.id, "TLS intermediate certificate")?,
         );
         for authority in tree.roots().iter().chain(tree.intermediates()) {
             self.check_authority(authority, &tree)
@@ -284,12 +281,9 @@ fn read_authorities(config: &FabricMspConfig) -> Result<CaTree, MspError> {
     if config.root_certs.is_empty() {
         return Err(MspError::NoRoot { msp: msp.into() });
     }
-    let read = |list: &[Bytes], what: &str| -> Result<Vec<Certificate>, MspError> {
-        list.iter().enumerate().map(|(index, pem)| read_certificate(pem, msp, what, index)).collect()
-    };
     let listed = CaTree::new(
-        read(&config.root_certs, "root certificate")?,
-        read(&config.intermediate_certs, "intermediate certificate")?,
+        read_certificates(&config.root_certs, msp, "root certificate")?,
+        read_certificates(&config.intermediate_certs, msp, "intermediate certificate")?,
     );
     let sanitise = |list: &[Certificate], what: &str| -> Result<Vec<Certificate>, MspError> {
         list.iter()
@@ -306,6 +300,10 @@ fn read_authorities(config: &FabricMspConfig) -> Result<CaTree, MspError> {
         sanitise(listed.roots(), "root certificate")?,
         sanitise(listed.intermediates(), "intermediate certificate")?,
     ))
+}
+
+fn read_certificates(list: &[Bytes], msp: &str, what: &str) -> Result<Vec<Certificate>, MspError> {
+    list.iter().enumerate().map(|(index, pem)| read_certificate(pem, msp, what, index)).collect()
 }
 
 fn read_certificate(pem: &[u8], msp: &str, what: &str, index: usize) -> Result<Certificate, MspError> {

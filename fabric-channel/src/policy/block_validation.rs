@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fabric_proto::common::Orderers;
 use fabric_proto::common::Policy as PolicyMessage;
 use fabric_proto::msp::MspPrincipal;
 use fabric_proto::msp::msp_principal::Classification;
@@ -90,6 +91,11 @@ pub fn derived_bft_policy<'a>(consenters: impl IntoIterator<Item = (&'a str, &'a
     // Of nobody one is demanded, so that the policy is never satisfied.
     let quorum = bft_quorum(identities.len()).max(1) as i32;
     signature_policy(n_out_of(quorum, rules), identities)
+}
+
+/// [`derived_bft_policy`] of the value Orderers.
+pub(crate) fn policy_of_mapping(mapping: &Orderers) -> PolicyMessage {
+    derived_bft_policy(mapping.consenter_mapping.iter().map(|entry| (entry.msp_id.as_str(), &entry.identity[..])))
 }
 
 #[cfg(test)]

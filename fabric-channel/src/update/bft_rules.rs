@@ -11,7 +11,7 @@ use fabric_proto::smartbft::options::Rotation;
 use thiserror::Error;
 
 use crate::config::config_tree::{ConfigTree, Group};
-use crate::policy::block_validation::derived_bft_policy;
+use crate::policy::block_validation::policy_of_mapping;
 
 /// Why a BFT channel cannot get a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -59,8 +59,7 @@ pub(crate) fn check(next: &ConfigTree) -> Result<(), BftUpdateError> {
 fn check_block_validation(orderer: &Group) -> Result<(), BftUpdateError> {
     let mapping = orderer.values.get("Orderers").ok_or(BftUpdateError::NoMapping)?;
     let mapping = go::decode::<Orderers>(mapping.value.clone()).map_err(|_| BftUpdateError::MalformedMapping)?;
-    let consenters = mapping.consenter_mapping.iter();
-    let derived = derived_bft_policy(consenters.map(|entry| (entry.msp_id.as_str(), &entry.identity[..])));
+    let derived = policy_of_mapping(&mapping);
     let entry = orderer.policies.get("BlockValidation").ok_or(BftUpdateError::NoBlockValidation)?;
     match &entry.policy {
         Some(policy) if policy.kind == derived.r#type && policy.value == derived.value && policy.unknown.is_empty() => {

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use fabric_proto::common::{ConfigGroup, ConfigPolicy, ConfigValue, OrdererAddresses, Policy};
 use fabric_proto::go;
 use fabric_proto::msp::MspConfig;
-use fabric_proto::protos::{AnchorPeer, AnchorPeers};
 use prost::Message;
 
 use super::{ADMINS, EditError, edit_value, group_mut, path_of};
 use crate::config::config_tree::{ConfigTree, Group};
-use crate::genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
+use crate::genesis::organization::{self, ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 
 /// On which side of a channel an organization stands. One organization may stand on both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,8 +92,7 @@ pub fn application_organization(msp_id: &str, msp: &MspConfig, anchor_peers: &[(
         ApplicationOrganizationProfile { name: String::new(), msp: named(msp_id), anchor_peers: anchor_peers.to_vec() };
     let mut group = definition(profile.policies(), msp);
     if !anchor_peers.is_empty() {
-        let peer = |(host, port): &(String, u16)| AnchorPeer { host: host.clone(), port: (*port).into() };
-        let message = AnchorPeers { anchor_peers: anchor_peers.iter().map(peer).collect() };
+        let message = organization::anchor_peers(anchor_peers);
         group.values.insert("AnchorPeers".to_owned(), value(&message));
     }
     Group::from(&group)
