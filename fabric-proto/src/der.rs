@@ -5,7 +5,7 @@
 
 mod elements;
 
-pub use elements::{Bits, Elements, number, shortest};
+pub use elements::{Bits, Elements, dotted, number, shortest};
 
 /// One tag-length-value element, split off the front of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,11 +1,9 @@
 //! Algorithm identifiers in certificates and revocation lists, parsed as Go parses them.
 
 use aws_lc_rs::digest::{self};
-use fabric_proto::der::{self, Elements};
+use fabric_proto::der::{self, Elements, dotted};
 use fabric_proto::ecdsa::Curve;
 use thiserror::Error;
-
-use crate::x509::distinguished_name::dotted;
 
 /// Kinds of public keys that certificates of a channel carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

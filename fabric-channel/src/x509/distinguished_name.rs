@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
+use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, dotted, number};
 
 use crate::x509::time;
 
@@ -62,25 +62,6 @@ impl fmt::Display for DirectoryName {
         }
         Ok(())
     }
-}
-
-/// An object identifier as people write it.
-pub(crate) fn dotted(oid: &[u8]) -> String {
-    let mut components = Vec::new();
-    let mut value = 0_u64;
-    for octet in oid {
-        value = value << 7 | u64::from(octet & 0x7f);
-        if octet & 0x80 == 0 {
-            if components.is_empty() {
-                let first = (value / 40).min(2);
-                components.push(first.to_string());
-                value -= first * 40;
-            }
-            components.push(value.to_string());
-            value = 0;
-        }
-    }
-    components.join(".")
 }
 
 /// Would Go read this name in a revocation list? There its older parser is at work, which takes values of every kind and looks at
@@ -187,11 +168,5 @@ mod tests {
         ] {
             assert_eq!(text(tag, content), None, "{tag} {content:?}");
         }
-    }
-
-    #[test]
-    fn kinds_without_an_abbreviation_are_numbers() {
-        assert_eq!(dotted(&[0x2b, 6, 1, 0x87, 0x68]), "1.3.6.1.1000");
-        assert_eq!(dotted(&[0x88, 0x37, 3]), "2.999.3");
     }
 }

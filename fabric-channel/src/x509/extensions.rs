@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, number};
+use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, dotted, number};
 
 use crate::x509::alternative_names::{AlternativeNames, URI};
 use crate::x509::certificate_policies::CertificatePolicies;
-use crate::x509::distinguished_name::dotted;
 use crate::x509::error::{CertificateError, malformed};
 use crate::x509::name_constraints::NameConstraints;
 

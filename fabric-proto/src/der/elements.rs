@@ -193,6 +193,25 @@ fn is_oid(content: &[u8]) -> bool {
     !content.is_empty() && value.is_none()
 }
 
+/// An object identifier as people write it.
+pub fn dotted(oid: &[u8]) -> String {
+    let mut components = Vec::new();
+    let mut value = 0_u64;
+    for octet in oid {
+        value = value << 7 | u64::from(octet & 0x7f);
+        if octet & 0x80 == 0 {
+            if components.is_empty() {
+                let first = (value / 40).min(2);
+                components.push(first.to_string());
+                value -= first * 40;
+            }
+            components.push(value.to_string());
+            value = 0;
+        }
+    }
+    components.join(".")
+}
+
 const CONSTRUCTED: u8 = 0x20;
 
 #[cfg(test)]
@@ -223,5 +242,11 @@ mod tests {
         for wrong in [&[3, 0][..], &[3, 1, 1], &[3, 2, 1, 1], &[3, 2, 8, 0]] {
             assert_eq!(read(wrong), None, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn kinds_without_an_abbreviation_are_numbers() {
+        assert_eq!(dotted(&[0x2b, 6, 1, 0x87, 0x68]), "1.3.6.1.1000");
+        assert_eq!(dotted(&[0x88, 0x37, 3]), "2.999.3");
     }
 }
