@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line. The doc comments of commands and options are its help texts.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 #[derive(Debug, Parser)]
 #[command(name = "channel", version = env!("BUILT_VERSION"), about, propagate_version = true)]
 pub struct Arguments {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The subcommands of `channel`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show a block, an envelope, a configuration or an update.
@@ -24,7 +24,7 @@ pub enum Command {
     Explain(ExplainArgs),
     /// Make, sign and wrap updates.
     Update {
-        /// Which step.
+        /// The subcommand of `update`.
         #[command(subcommand)]
         command: UpdateCommand,
     },
@@ -94,13 +94,13 @@ pub enum UpdateCommand {
     Acl(AclArgs),
     /// Add or remove an organisation.
     Org {
-        /// Which.
+        /// The subcommand of `update org`.
         #[command(subcommand)]
         command: OrgCommand,
     },
     /// Add, remove or replace an ordering node.
     Consenter {
-        /// Which.
+        /// The subcommand of `update consenter`.
         #[command(subcommand)]
         command: ConsenterCommand,
     },
@@ -113,7 +113,7 @@ pub enum UpdateCommand {
     Wrap(WrapArgs),
 }
 
-/// From what to what file an update is made.
+/// The input and output files of a command that makes an update.
 #[derive(Debug, Args)]
 pub struct DraftArgs {
     /// The latest configuration block of the channel, or its Config message.
@@ -131,7 +131,7 @@ pub struct DraftArgs {
 #[derive(Debug, Args)]
 #[group(id = "limits", required = true, multiple = true, args = ["max_messages", "absolute_bytes", "preferred_bytes", "timeout"])]
 pub struct BatchSizeArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
     /// Envelopes in a block.
@@ -151,7 +151,7 @@ pub struct BatchSizeArgs {
 /// Arguments of `update endpoints`.
 #[derive(Debug, Args)]
 pub struct EndpointsArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
     /// The organisation as it is called in the group /Channel/Orderer.
@@ -166,7 +166,7 @@ pub struct EndpointsArgs {
 #[derive(Debug, Args)]
 #[group(id = "acls", required = true, multiple = true, args = ["set", "unset"])]
 pub struct AclArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
     /// RESOURCE=POLICY, for example peer/Propose=/Channel/Application/Writers; may be repeated.
@@ -186,7 +186,7 @@ pub enum OrgCommand {
     Remove(OrgRemoveArgs),
 }
 
-/// Which organisation on which side of the channel.
+/// The name of an organisation, with the side of the channel that it is on.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct OrgName {
@@ -201,10 +201,10 @@ pub struct OrgName {
 /// Arguments of `update org add`.
 #[derive(Debug, Args)]
 pub struct OrgAddArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
-    /// Which organisation.
+    /// The organisation to add.
     #[command(flatten)]
     pub name: OrgName,
     /// JSON as `configtxgen -printOrg` prints it, or an MSP folder (then with --msp-id).
@@ -224,10 +224,10 @@ pub struct OrgAddArgs {
 /// Arguments of `update org remove`.
 #[derive(Debug, Args)]
 pub struct OrgRemoveArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
-    /// Which organisation.
+    /// The organisation to remove.
     #[command(flatten)]
     pub name: OrgName,
 }
@@ -246,7 +246,7 @@ pub enum ConsenterCommand {
 /// Arguments of `update consenter add`.
 #[derive(Debug, Args)]
 pub struct ConsenterAddArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
     /// Its id (BFT); without one, the number after the greatest.
@@ -272,7 +272,7 @@ pub struct ConsenterAddArgs {
     pub endpoint: Option<String>,
 }
 
-/// Which ordering node.
+/// Selects an ordering node by id or address.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct ConsenterName {
@@ -287,10 +287,10 @@ pub struct ConsenterName {
 /// Arguments of `update consenter remove`.
 #[derive(Debug, Args)]
 pub struct ConsenterRemoveArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
-    /// Which one.
+    /// The ordering node to remove.
     #[command(flatten)]
     pub name: ConsenterName,
     /// Remove also an address for clients: ORG=host:port.
@@ -301,10 +301,10 @@ pub struct ConsenterRemoveArgs {
 /// Arguments of `update consenter replace`.
 #[derive(Debug, Args)]
 pub struct ConsenterReplaceArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
-    /// Which one.
+    /// The ordering node to change.
     #[command(flatten)]
     pub name: ConsenterName,
     /// Its new address for other nodes, host:port.
@@ -327,7 +327,7 @@ pub struct ConsenterReplaceArgs {
 /// Arguments of `update compute`.
 #[derive(Debug, Args)]
 pub struct ComputeArgs {
-    /// From what to what file.
+    /// The present configuration and the output file.
     #[command(flatten)]
     pub draft: DraftArgs,
     /// The configuration as it shall be: a Config message or a configuration block.
@@ -335,7 +335,7 @@ pub struct ComputeArgs {
     pub to: PathBuf,
 }
 
-/// Whose key signs.
+/// The identity that signs.
 #[derive(Debug, Args)]
 pub struct SignerArgs {
     /// The MSP folder of the one who signs, with signcerts and keystore.
@@ -349,7 +349,7 @@ pub struct SignerArgs {
 /// Arguments of `update sign`.
 #[derive(Debug, Args)]
 pub struct SignArgs {
-    /// Who signs.
+    /// The administrator that signs.
     #[command(flatten)]
     pub signer: SignerArgs,
     /// Update files; each is replaced by itself with one signature more.
@@ -360,7 +360,7 @@ pub struct SignArgs {
 /// Arguments of `update wrap`.
 #[derive(Debug, Args)]
 pub struct WrapArgs {
-    /// Who sends; the channel's Writers policy has to accept him.
+    /// The sender, which must satisfy the channel's Writers policy.
     #[command(flatten)]
     pub signer: SignerArgs,
     /// The update.

@@ -1,8 +1,8 @@
-//! What a file holds, recognised by its content.
+//! Recognition of the kind of message in a file.
 //!
-//! Protobuf messages do not say what they are, so each kind is tried and has to make sense: a block has a header and
-//! data, an envelope has a channel header, an update names a channel and writes something, a configuration has a
-//! channel group with an orderer group in it.
+//! Protobuf messages carry no type, so each kind is tried and checked for plausibility: a block has a header and data,
+//! an envelope has a channel header, an update names a channel and writes something, a configuration has a channel
+//! group with an orderer group in it.
 
 use std::path::Path;
 
@@ -18,7 +18,6 @@ use prost::Message as _;
 use crate::arguments::Kind;
 use crate::files;
 
-/// A file's content.
 #[derive(Debug)]
 pub(crate) enum Artifact {
     Block(Block),
@@ -68,7 +67,7 @@ impl Artifact {
                 let tree = ConfigTree::decode(bytes).ok()?;
                 tree.group("Orderer").is_some().then_some(Self::Config(tree))
             }
-            // The reader of updates takes all forms of one; here they are told apart.
+            // `SignedUpdate::read` accepts every form of an update; here they are told apart.
             Kind::UpdateEnvelope => {
                 let update = SignedUpdate::read(bytes).ok()?;
                 let outer = ConfigUpdateEnvelope::decode(bytes.clone()).ok()?;

@@ -1,4 +1,4 @@
-//! Policies, identities and values in words that administrators use.
+//! Text for administrators that describes the parts of a configuration.
 
 mod policy;
 mod value;
@@ -65,7 +65,8 @@ fn certificate(pem: &[u8]) -> String {
     }
 }
 
-/// Appends a line. Files come from anywhere, so names in them must not be able to end it or to talk to the terminal.
+/// Appends a line. Input files are untrusted, so names from them must not be able to end the line or send escape
+/// sequences to the terminal.
 pub(crate) fn push_line(report: &mut String, line: fmt::Arguments<'_>) {
     report.push_str(&printable(&line.to_string()));
     report.push('\n');

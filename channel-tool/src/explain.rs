@@ -1,7 +1,8 @@
-//! `channel explain`: what an update would change, who has signed it, who still has to, and the verdict.
+//! `channel explain`: a report on whether an update would be accepted.
 //!
-//! The verdict is that of the evaluation which orderers run; the report around it says what the verdict does not:
-//! all elements instead of the first, and what would be refused even if everybody signed.
+//! The report lists the changes and the present and missing signatures. The verdict comes from the evaluation that
+//! orderers run. Beyond it, the report names all failing elements instead of the first, and what would be refused even
+//! with all signatures.
 
 mod authorisation;
 mod changes;
@@ -48,7 +49,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     Ok(())
 }
 
-/// What a change of the ordering nodes means for the nodes of this project: Fabric's own rules are others.
+/// Notes what a change of consenters means for the nodes of this project, whose rules differ from Fabric's.
 pub(crate) fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut String) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
     if consenter_set::is_same(&current, next) {
@@ -76,7 +77,7 @@ pub(crate) fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &
     }
 }
 
-/// Fabric's policies over ANY of the application organisations are satisfied by everybody once there is none.
+/// Warns when the last application organisation is removed: Fabric's ANY policies over them then accept every signer.
 pub(crate) fn check_members(current: &Bundle, next: &ChannelConfig, report: &mut String) {
     let organizations =
         |bundle: &Bundle| bundle.tree().group("Application").map_or(0, |application| application.groups.len());

@@ -1,4 +1,4 @@
-//! How a command ends badly.
+//! How a failed command is reported.
 
 use std::process::ExitCode;
 
@@ -6,17 +6,17 @@ use thiserror::Error;
 
 use crate::display::printable;
 
-/// The arguments make no sense together.
+/// A usage error: the arguments are invalid or contradict each other.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct Usage(pub String);
 
-/// The error for arguments that make no sense.
+/// Wraps a text in a [`Usage`] error.
 pub(crate) fn usage(text: impl Into<String>) -> anyhow::Error {
     Usage(text.into()).into()
 }
 
-/// What the program exits with: 2 for its arguments, 1 for all that is invalid or refused.
+/// The exit code: 2 for a usage error, 1 for input that is invalid or refused.
 #[must_use]
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })

@@ -1,4 +1,4 @@
-//! Files in and out, bounded and with names in errors.
+//! File access with a size limit, whose errors name the file.
 
 use std::fs;
 use std::io::Read as _;
@@ -22,7 +22,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Replaces a file as a whole: whoever reads it meanwhile sees the old or the new one.
+/// Replaces a file atomically: a concurrent reader sees the old or the new content.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");

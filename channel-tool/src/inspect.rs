@@ -11,7 +11,7 @@ use crate::arguments::InspectArgs;
 use crate::artifact::Artifact;
 use crate::json;
 
-/// Shows a file, for people or as JSON.
+/// Shows a file, as text or as JSON.
 pub(crate) fn run(arguments: &InspectArgs, report: &mut String) -> anyhow::Result<()> {
     let artifact = Artifact::read(&arguments.file, arguments.kind)?;
     if arguments.json {
@@ -35,7 +35,7 @@ pub(crate) fn run(arguments: &InspectArgs, report: &mut String) -> anyhow::Resul
     Ok(())
 }
 
-/// JSON allows some control characters within texts; terminals obey them.
+/// Escapes the control characters that JSON allows in strings, because terminals interpret them.
 fn escaped(json: &str) -> String {
     json.chars().fold(String::with_capacity(json.len()), |mut out, letter| {
         if letter.is_control() && letter != '\n' {

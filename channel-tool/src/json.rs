@@ -1,4 +1,4 @@
-//! JSON in the shape of Fabric's `configtxlator`: nested messages decoded, bytes in Base64, 64-bit numbers as texts.
+//! JSON in the shape of Fabric's `configtxlator`: nested messages decoded, bytes in Base64, 64-bit numbers as strings.
 //!
 //! What cannot be decoded stays Base64. Fields of the configuration tree that are not known, which Fabric's tool
 //! drops, are shown under `unknown_fields`.

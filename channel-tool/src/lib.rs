@@ -1,15 +1,14 @@
-//! What administrators do with the configuration of a channel, without any network: read it, verify a chain, learn
-//! why an update would be refused, make one, sign it.
+//! The command `channel`: offline administration of a channel's configuration.
 //!
 //! ```text
 //! inspect   block, envelope, configuration, update  -> text or JSON
 //! verify    blocks + genesis block                  -> the first fault, or the tip
-//! explain   configuration + update                  -> what changes, who has signed, who is missing
-//! update    configuration + a wish                  -> an unsigned update; sign and wrap make it ready to send
+//! explain   configuration + update                  -> the changes, the present and the missing signatures
+//! update    configuration + an edit                 -> an unsigned update; sign and wrap make it ready to send
 //! ```
 //!
-//! The rules are those of [`fabric_channel`]; this crate reads files, asks for verdicts and puts them into words.
-//! JSON has the shape of Fabric's `configtxlator proto_decode`, so that scripts for the one work with the other.
+//! The rules are those of [`fabric_channel`]; this crate reads files, applies those rules and reports the results. JSON
+//! has the shape of Fabric's `configtxlator proto_decode`, so that scripts for the one work with the other.
 #![forbid(unsafe_code)]
 
 pub mod arguments;
@@ -29,10 +28,10 @@ pub use failure::{Usage, describe, exit_code};
 
 use arguments::{Arguments, Command};
 
-/// Runs one command; what it has to say goes to `report`.
+/// Runs one command and appends its output to `report`.
 ///
 /// # Errors
-/// [`Usage`] if the arguments make no sense, anything else if the input is invalid or what is asked for is refused. The
+/// [`Usage`] if the arguments are invalid, anything else if the input is invalid or what is asked for is refused. The
 /// report may hold an explanation in either case.
 pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
     match arguments.command {

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use channel_tool::arguments::Arguments;
 use clap::Parser as _;
 
-/// 0 if all is good, 1 if something is refused or invalid, 2 if the command line makes no sense.
+/// Exits with 0 on success, 1 if the input is refused or invalid, 2 on a usage error.
 fn main() -> ExitCode {
     let mut report = String::new();
     let ended = channel_tool::run(Arguments::parse(), &mut report);
-    // Whoever closes the pipe early has seen enough.
+    // A reader that closes the pipe early is not an error.
     let _ = std::io::stdout().write_all(report.as_bytes());
     match ended {
         Ok(()) => ExitCode::SUCCESS,

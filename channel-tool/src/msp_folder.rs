@@ -1,4 +1,4 @@
-//! MSP folders: the definition of an organisation, and the identity that signs. Contract §7.2.
+//! Reading of MSP folders (docs/fabric-contract.md#local-msp).
 
 mod node_ous;
 mod signing_identity;

@@ -1,4 +1,4 @@
-//! Times as people and JSON write them, in UTC.
+//! Formatting of times in UTC.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

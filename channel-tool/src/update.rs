@@ -1,4 +1,4 @@
-//! `channel update`: making, signing and wrapping updates.
+//! `channel update`: the dispatch of its subcommands.
 
 mod consenter;
 mod draft;

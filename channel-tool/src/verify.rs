@@ -1,9 +1,9 @@
 //! `channel verify`: a chain of blocks, offline, as a peer verifies it.
 //!
-//! Each block has to follow from the last, and to satisfy the BlockValidation policy of the configuration in force.
-//! A configuration block is recomputed from the update in it, and its configuration is in force from the next block
-//! on. Beyond what peers refuse, a block has to name the latest configuration block, by which nodes that join find
-//! their configuration. Contract §2.3, §3.5.
+//! Each block has to follow from the last, and to satisfy the BlockValidation policy of the configuration in force. A
+//! configuration block is recomputed from the update in it, and its configuration is in force from the next block on.
+//! Beyond what peers refuse, a block has to name the latest configuration block, by which nodes that join find their
+//! configuration. See docs/fabric-contract.md#config-transactions and docs/fabric-contract.md#block-verification.
 
 mod chain;
 mod start;

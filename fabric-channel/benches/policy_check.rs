@@ -1,8 +1,8 @@
 //! What a policy check costs beside the signature verifications in it.
 //!
-//! `cargo bench -p fabric-channel` prints p50 and p90 of single checks. Verification alone is measured in turns with each
-//! check, so that a busy machine slows both alike. The promise: whoever is known costs one verification and at most a few
-//! microseconds.
+//! `cargo bench -p fabric-channel` prints p50 and p90 of single checks. Verification alone is measured in turns with
+//! each check, so that a busy machine slows both alike. The promise: whoever is known costs one verification and at
+//! most a few microseconds.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "a benchmark looks at the clock")]

@@ -1,16 +1,16 @@
-//! Making configuration updates: from what an administrator wants to the bytes that he signs and sends.
+//! Authoring of configuration updates: from an administrator's edit to a signed envelope.
 //!
 //! ```text
 //! ConfigTree --edit--> ConfigTree          edits: batch size, endpoints, ACLs, organizations, consenters
 //! compute_update(current, desired)         smallest read and write sets that lead from one to the other
 //! UpdateDraft                              the unsigned CONFIG_UPDATE envelope around them
-//! SignedUpdate                             signatures are added, and the outer envelope of the one who sends it
-//! Outcome                                  what an update would lead to if everybody signed, and whether that is valid
+//! SignedUpdate                             signatures are added, then the sender's outer envelope
+//! Outcome                                  the result of an update as if fully signed, and whether it is valid
 //! ```
 //!
-//! Everything here is the counterpart of [`crate::update`]: an update made here and signed by those whom the
-//! `mod_policy` of each changed element asks leads exactly to the desired tree. Fields that are not known survive
-//! every edit. Contract §2.4, §9.3.
+//! This is the counterpart of [`crate::update`]: once its signatures satisfy the `mod_policy` of each changed element,
+//! an update made here leads exactly to the desired tree. Unknown fields survive every edit. See
+//! docs/fabric-contract.md#config-updates and docs/fabric-contract.md#bft-consenters.
 
 mod compute;
 mod difference;

@@ -1,7 +1,7 @@
 //! Verification of blocks under a configuration.
 //!
-//! `verifier` verifies a block as a peer does; `well_formed` checks its data. `join_block` checks a block that a channel
-//! is joined with. `policy_fit` compares the BlockValidation policy with the protocol's quorums.
+//! `verifier` verifies a block as a peer does; `well_formed` checks its data. `join_block` checks a block that a
+//! channel is joined with. `policy_fit` compares the BlockValidation policy with the protocol's quorums.
 
 pub mod join_block;
 pub(crate) mod policy_fit;

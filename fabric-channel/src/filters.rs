@@ -1,16 +1,15 @@
-//! Whether an envelope may be taken into a channel: the filters that Fabric applies to every one of them. And who may
-//! read.
+//! The admission filters that Fabric applies to every envelope.
 //!
 //! ```text
-//! empty      decided earlier: bytes without a payload are no Envelope
+//! empty      checked earlier: bytes without a payload do not decode as an Envelope
 //! size       payload and signature against BatchSize.absolute_max_bytes
-//! expiry     of the creator's certificate, only if somebody says what time it is
+//! expiry     of the creator's certificate, only if the caller passes the time
 //! Writers    the signature, under /Channel/Writers, or /Channel/Orderer/Writers in maintenance
 //! ```
 //!
-//! The first failure is the answer. A frontend asks at the door with its clock in hand; a replica asks without one,
-//! since replicas whose clocks differ must not come to different verdicts. Nothing here looks at the type of the
-//! envelope or at its data. Contract §2.1.
+//! The first failure is the result. A frontend passes the current time at admission. A replica passes none, because
+//! replicas whose clocks differ must reach the same verdict. The filters ignore the type and the data of the envelope.
+//! See docs/fabric-contract.md#filters. [`check_reader`] applies the Readers policy in the same way.
 
 mod readers;
 
@@ -31,7 +30,7 @@ use crate::x509::certificate::Certificate;
 
 pub use readers::{ReaderReject, check_reader};
 
-/// Why an envelope is not taken. Texts are those of Fabric's orderer, which clients and tests look for.
+/// Why an envelope is rejected. Texts are those of Fabric's orderer, which clients and tests look for.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FilterReject {
     /// Larger than the channel allows.
@@ -39,16 +38,16 @@ pub enum FilterReject {
     TooLarge {
         /// Bytes of payload and signature.
         size: usize,
-        /// What the channel allows.
+        /// The channel's limit in bytes.
         size_max: u32,
     },
-    /// Who signs does not say so legibly.
+    /// The signature header does not parse.
     #[error("could not convert message to signedData: GetSignatureHeaderFromBytes failed, err {0}")]
     SignatureHeader(String),
-    /// The creator's certificate is out of date.
+    /// The creator's certificate has expired.
     #[error("broadcast client identity expired")]
     Expired,
-    /// The channel does not say who may write.
+    /// The channel has no Writers policy at this path.
     #[error("could not find policy {0}")]
     NoWritersPolicy(&'static str),
     /// The creator may not write: a wrong role, an unknown MSP, a bad or missing signature, all alike.
@@ -69,13 +68,14 @@ impl FilterReject {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsatisfied(Shortfall);
 
-/// The end of the creator's certificate, in seconds since 1970. What cannot be read has none; the policy judges it.
+/// The expiry of the creator's certificate, in seconds since 1970. None if the certificate does not parse; the policy
+/// rejects such a creator.
 #[must_use]
 pub fn expires_at(config: &ChannelConfig, creator: &[u8]) -> Option<i64> {
     end_of_certificate(config.msps().deserialise(creator).ok().as_ref(), creator)
 }
 
-/// The same for who is known, or is not.
+/// As [`expires_at`], with the identity already deserialised if the channel's MSPs can do that.
 fn end_of_certificate(identity: Option<&Identity>, creator: &[u8]) -> Option<i64> {
     if let Some(identity) = identity {
         return Some(identity.certificate().not_after_unix_s());
@@ -84,9 +84,9 @@ fn end_of_certificate(identity: Option<&Identity>, creator: &[u8]) -> Option<i64
     Some(Certificate::from_pem(&identity.id_bytes).ok()?.not_after_unix_s())
 }
 
-/// Judges an envelope (ordinary, CONFIG_UPDATE or CONFIG) against a configuration by the filters of contract 2.1, in
-/// Fabric's order: size, expiry, Writers. `now` is in seconds since 1970; without it no certificate has expired.
-/// Every process comes to the same verdict, whatever it has verified before.
+/// Checks an envelope (ordinary, CONFIG_UPDATE or CONFIG) against a configuration with the filters of
+/// docs/fabric-contract.md#filters, in Fabric's order: size, expiry, Writers. `now` is in seconds since 1970; without
+/// it expiry is not checked. Every process reaches the same verdict, whatever it has verified before.
 ///
 /// # Errors
 /// [`FilterReject`], the first filter that refuses.
@@ -97,8 +97,8 @@ pub fn check(config: &ChannelConfig, envelope: &Envelope, now: Option<i64>) -> R
     .finish(config)
 }
 
-/// As [`check`] for each of these, [`SIGNATURES_TOGETHER_MAX`] at a time. Of those behind a refusal no more are verified in vain if nobody asks
-/// for them.
+/// As [`check`] for each envelope, in batches of [`SIGNATURES_TOGETHER_MAX`]. The iterator is lazy: a caller that stops
+/// at a rejection does not pay for later batches.
 pub fn check_all(
     config: &ChannelConfig,
     envelopes: &[Envelope],
@@ -111,15 +111,15 @@ pub fn check_all(
     })
 }
 
-/// An envelope that all filters let pass but the last, which asks for its signature. That may still have to be verified.
+/// An envelope that has passed all filters but Writers. Its signature may still have to be verified.
 #[derive(Debug)]
 pub struct Unverified {
     /// None if the creator cannot be read.
     signer: Option<(Identity, Verification)>,
 }
 
-/// As [`check`], but for the last filter. The signature is verified here unless that costs less together with others:
-/// [`Unverified::verify_all`].
+/// As [`check`], without the last filter. Verifies the signature at once unless batch verification by
+/// [`Unverified::verify_all`] is cheaper.
 ///
 /// # Errors
 /// [`FilterReject`], the first filter that refuses.
@@ -139,7 +139,7 @@ fn begin_with(
     let nobody = SignatureHeader::default();
     let header = match envelope.signature_header() {
         Ok(header) => header,
-        // Fabric reads an absent header as one that names nobody.
+        // Fabric treats an absent header as one with an empty creator.
         Err(EnvelopeError::MalformedSignatureHeader(error)) => {
             return Err(FilterReject::SignatureHeader(error.to_string()));
         }
@@ -168,23 +168,23 @@ impl Unverified {
         Self { signer }
     }
 
-    /// Who claims to have signed, if the channel can read that.
+    /// The claimed signer, if the channel's MSPs can deserialise it.
     #[must_use]
     pub fn creator(&self) -> Option<&Identity> {
         self.signer.as_ref().map(|(creator, _)| creator)
     }
 
-    /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB until then: at most
-    /// [`SIGNATURES_TOGETHER_MAX`] should be there at a time.
+    /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB
+    /// until then: at most [`SIGNATURES_TOGETHER_MAX`] should exist at a time.
     pub fn verify_all<'a>(unverified: impl Iterator<Item = &'a mut Self>) {
         let signers = unverified.filter_map(|unverified| unverified.signer.as_mut());
         Verification::finish_all(signers.map(|(_, verification)| verification));
     }
 
-    /// The verdict, by the configuration that it began with.
+    /// Applies the Writers policy. `config` must be the configuration that [`begin`] was given.
     ///
     /// # Errors
-    /// [`FilterReject`]: a wrong signature, or a creator who may not write.
+    /// [`FilterReject`]: a wrong signature, or a creator without write permission.
     pub fn finish(self, config: &ChannelConfig) -> Result<(), FilterReject> {
         let path = if is_in_maintenance(config) { MAINTENANCE_WRITERS } else { WRITERS };
         let policy = config.bundle().policies().policy(path).ok_or(FilterReject::NoWritersPolicy(path))?;
@@ -201,7 +201,7 @@ impl Unverified {
 }
 
 /// True while ordinary envelopes are refused and only orderer organizations may write: the state is maintenance, and
-/// the orderers have agreed on knowing it.
+/// the orderer capabilities support it.
 #[must_use]
 pub fn is_in_maintenance(config: &ChannelConfig) -> bool {
     let knows_it = config.bundle().orderer().is_some_and(|orderer| orderer.capabilities.has_maintenance());

@@ -1,8 +1,8 @@
-//! Certificates that Fabric and this crate accept, and that the first release refused.
+//! Detection of certificates that the first release refused, although Fabric accepts them.
 //!
-//! Nodes of both releases would make different blocks of them, so an ordering service takes them only once it has no node of the first. This is the
-//! one place that remembers that release's rules. It knows what certificate authorities issue; it does not know every malformed encoding that Go
-//! tolerates.
+//! This release accepts them too. Nodes of the two releases would build different blocks from them, so an ordering
+//! service admits them only once it has no node of the first. The rules, in `msp/first_release.rs`, cover what
+//! certificate authorities issue, not every malformed encoding that Go tolerates.
 
 use crate::config::channel_config::ChannelConfig;
 use crate::msp::chain::CaTree;
@@ -14,13 +14,13 @@ use crate::x509::certificate::Certificate;
 
 pub use crate::msp::first_release::Unsupported;
 
-/// Why this identity would count for nothing there.
+/// Why the first release would reject this identity.
 #[must_use]
 pub fn of_identity(identity: &Identity) -> Option<Unsupported> {
     identity.validation().unsupported.or(has_p224_key(identity.certificate()).then_some(Unsupported::P224))
 }
 
-/// Why this MSP could not be set up there.
+/// Why the first release could not set up this MSP.
 #[must_use]
 pub fn of_msp(msp: &Msp) -> Option<Unsupported> {
     let of_tree = |tree: &CaTree| tree.roots().iter().chain(tree.intermediates()).find_map(|it| under(tree, it));
@@ -30,7 +30,7 @@ pub fn of_msp(msp: &Msp) -> Option<Unsupported> {
     of_tree(&msp.authorities).or_else(|| of_tree(&msp.tls_authorities)).or_else(of_admins).or_else(of_roots)
 }
 
-/// Why this configuration could not be read there.
+/// Why the first release could not read this configuration.
 #[must_use]
 pub fn of_config(config: &ChannelConfig) -> Option<Unsupported> {
     config.msps().iter().find_map(of_msp).or_else(|| {
@@ -47,7 +47,7 @@ pub fn of_config(config: &ChannelConfig) -> Option<Unsupported> {
     })
 }
 
-/// Why one of those who signed an update of this configuration would not count there.
+/// Why the first release would reject a signer of this update of the configuration.
 #[must_use]
 pub fn of_signers(config: &ChannelConfig, proposed: &ProposedConfig) -> Option<Unsupported> {
     proposed.signers().iter().find_map(|signer| of_identity(&config.msps().deserialise(signer).ok()?))

@@ -1,9 +1,9 @@
-//! The rules of a Fabric channel: what its configuration says, who its members are, and which blocks are valid.
+//! The rules of a Fabric channel: its configuration, its identities and policies, the validity of its blocks.
 //!
-//! Pure: no I/O, no clock, no thread, no randomness, no map of random order. Every function is total on what comes
-//! from outside; errors name the element at fault. The measure of all rules is Fabric's own behaviour (contract
-//! §2.7, §2.8, §3, §7.2 to §7.4, §9), because peers evaluate the same configuration and stop if they come to
-//! another result.
+//! Pure: no I/O, no clock, no thread, no randomness, no map of random order. Every function is total on untrusted
+//! input; errors name the element at fault. All rules follow Fabric's own behaviour (docs/fabric-contract.md:
+//! #valid-configurations, #policies, #block-verification, #channel-msps, #identity-validation, #bft-consenters),
+//! because peers evaluate the same configuration and stop if they come to another result.
 //!
 //! ```text
 //! block 0 -> ChannelConfig::from_block
@@ -21,6 +21,23 @@
 //! CONFIG envelope -> config_transaction::verify -> the next ChannelConfig
 //! ```
 //!
+//! # Layout
+//!
+//! Each folder imports only from those above it. The crate root re-exports the public names.
+//!
+//! ```text
+//! keys/        public keys and the verification of signatures
+//! x509/        certificates and revocation lists
+//! msp/         certificate chains, identities, their roles
+//! policy/      signature policies and implicit meta policies
+//! config/      the configuration tree, the bundle, the orderer's view of it
+//! block/       verification of blocks
+//! filters/     admission of envelopes, access of readers
+//! update/      configuration updates and CONFIG transactions
+//! genesis/     block 0 of a new channel
+//! authoring/   making and signing updates
+//! ```
+//!
 //! # Where this is stricter than Fabric
 //!
 //! - [`ChannelConfig`] refuses what makes a Fabric orderer halt later or what peers of other versions stop at:
@@ -28,11 +45,12 @@
 //!   that do not parse, an empty consenter set, the consenter mapping without capability V3_0, a missing
 //!   BlockValidation policy.
 //! - Idemix identities are not read, and no update brings an Idemix MSP or changes one.
-//! - Some kinds and sizes of keys, and other spellings of a signer's certificate: `docs/identities.md` lists them with their reasons.
+//! - Some kinds and sizes of keys, and non-canonical encodings of a signer's certificate: `docs/identities.md` lists
+//!   them with their reasons.
 //! - Updates: the type BFT may not come without capability V3_0 or without its derived BlockValidation policy, a
 //!   consenter that stays needs a TLS certificate of a known issuer even after expiry, and
 //!   [`ConfigChange::check_orderable`] refuses updates without any effect and all that [`ChannelConfig`] refuses.
-//!   Whether enough consenters of type etcdraft are running is not asked.
+//!   Whether enough consenters of type etcdraft are running is not checked.
 //! - [`consenter_set`]: whether an update brings other ordering nodes, and whether enough of the present ones stay.
 //! - Bounds on nesting and numbers, see [`limits`].
 #![forbid(unsafe_code)]

@@ -11,19 +11,19 @@ pub const CHAIN_SIGNATURE_CHECKS_MAX: usize = 100;
 /// they come from.
 pub const POLICY_DEPTH_MAX: usize = 64;
 
-/// Verified identities that the MSPs of one configuration remember.
+/// Verified identities that the MSPs of one configuration cache.
 pub const KNOWN_IDENTITIES_MAX: usize = 4096;
 
-/// What these identities may take together, in bytes; the few that are larger than usual leave room for fewer.
+/// Total bytes of the cached identities; unusually large ones leave room for fewer.
 pub const KNOWN_IDENTITIES_BYTES_MAX: usize = 24 << 20;
 
-/// Longest serialised identity that is remembered; certificates of members have a tenth of it.
+/// Longest serialised identity that is cached; usual member certificates have a tenth of that size.
 pub const KNOWN_IDENTITY_BYTES_MAX: usize = 16 << 10;
 
 /// P-256 keys for which a process keeps a table of multiples, 148 KiB each.
 pub const PREPARED_KEYS_MAX: usize = 256;
 
-/// Signatures that are verified together. More would cost no less.
+/// Signatures in one batch verification. Larger batches are no cheaper.
 pub const SIGNATURES_TOGETHER_MAX: usize = 64;
 
 /// Depth of configuration groups below the root.
@@ -32,7 +32,7 @@ pub const GROUP_DEPTH_MAX: usize = 16;
 /// Consenters of one channel.
 pub const CONSENTERS_MAX: usize = 256;
 
-/// Signatures looked at in the metadata of one block; a longer list makes the block invalid.
+/// Signatures verified in the metadata of one block; a longer list makes the block invalid.
 pub const BLOCK_SIGNATURES_MAX: usize = 4 * CONSENTERS_MAX;
 
 /// Groups, values and policies in one configuration tree or in one set of an update.
@@ -47,5 +47,5 @@ pub const UNAUTHORISED_SHOWN_MAX: usize = 16;
 /// Bytes of the text that describes one policy in an error.
 pub const POLICY_TEXT_BYTES_MAX: usize = 1024;
 
-/// Verdicts on certificates that are remembered: who signed them. Some hundred kilobytes.
+/// Cached results of certificate signature checks; some hundred kilobytes in all.
 pub const KNOWN_SIGNATURES_MAX: usize = 4096;

@@ -1,21 +1,23 @@
 //! Configuration updates: from a CONFIG_UPDATE envelope to the next configuration.
 //!
 //! ```text
-//! read set    what the author of the update saw: versions that must still hold
-//! write set   what shall be; an element is changed if its version is not that of the read set
+//! read set    the versions that the update was computed from, which must still hold
+//! write set   the new elements; an element is changed if its version is not that of the read set
 //! delta       the changed elements: each needs the next version, and its present mod_policy satisfied
 //! result      the present elements overlaid with the delta, followed from the root along the member lists
 //! ```
 //!
-//! Consequences of the last line: whoever changes the list of a group's members writes the group anew with the next
-//! version, and a member left out is gone. An element whose group does not list it is dropped without a word.
+//! It follows from the last line that an update that changes a group's member list must rewrite the group with the next
+//! version, and that a member left out is removed. An element that its group does not list is dropped silently.
 //!
-//! Every orderer and every peer runs this and has to come to the same result, so it follows Fabric's algorithm to
-//! the letter, also where that is odd. Nothing here depends on the clock: certificates that have expired still
-//! sign. Contract §2.3, §2.4, Appendix C 15 and 16.
+//! Every orderer and every peer runs this and has to come to the same result, so it follows Fabric's algorithm to the
+//! letter, also where that is odd. Nothing here depends on the clock: certificates that have expired still sign. See
+//! docs/fabric-contract.md#config-transactions, docs/fabric-contract.md#config-updates and
+//! docs/fabric-contract.md#policies.
 //!
-//! Left out: whether the result is a valid channel ([`crate::Bundle`]) and one an orderer can go on with
-//! ([`crate::update::config_change`]).
+//! [`propose`] does not check that the result is a valid channel ([`crate::Bundle`]) or that it can be ordered.
+//! [`config_change`] adds the orderer's rules, [`consenter_set`] those for another set of consenters, and
+//! [`config_transaction`] wraps the result in a CONFIG envelope and verifies one.
 
 mod algorithm;
 mod authorisation;
@@ -45,7 +47,7 @@ pub use validation::{ValidationError, validate};
 
 /// Evaluates an update against the present configuration.
 ///
-/// The envelope's own channel name and signature are not looked at: they are judged before, as for every envelope.
+/// The envelope's own channel name and signature are not checked here: that happens earlier, as for every envelope.
 ///
 /// # Errors
 /// [`UpdateError`] names the element at fault.

@@ -1,7 +1,7 @@
-//! Blocks: the bytes of a header, its hash, the hash of the data, and the form of the data.
+//! Hashing of blocks, with the checks on their entries.
 //!
-//! A header is hashed and signed as the DER of `SEQUENCE { INTEGER number, OCTET STRING
-//! previous_hash, OCTET STRING data_hash }`, never as protobuf (contract §3.1). Data is hashed flat.
+//! A header is hashed and signed as the DER of `SEQUENCE { INTEGER number, OCTET STRING previous_hash, OCTET STRING
+//! data_hash }`, never as protobuf (docs/fabric-contract.md#block-hashes). Data is hashed flat.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -11,7 +11,7 @@ use crate::common::{self, BlockMetadataIndex};
 use crate::der;
 use crate::envelope::Envelope;
 
-/// Position of a metadata entry in a block (contract §3.2).
+/// Position of a metadata entry in a block (docs/fabric-contract.md#block-metadata).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {
     /// The signed value and its signatures.
@@ -26,10 +26,10 @@ pub enum Slot {
     CommitHash = 4,
 }
 
-/// Number of slots of every block: peers since v3 demand them all.
+/// Number of slots of every block: peers since v3 require them all.
 pub const SLOT_COUNT: usize = 5;
 
-// Ours must be Fabric's positions, and the last of them must be the end.
+// The slots must match Fabric's indices, and `SLOT_COUNT` must cover them all.
 const _: () = assert!(Slot::Signatures as i32 == BlockMetadataIndex::Signatures as i32);
 const _: () = assert!(Slot::LastConfig as i32 == BlockMetadataIndex::LastConfig as i32);
 const _: () = assert!(Slot::TransactionsFilter as i32 == BlockMetadataIndex::TransactionsFilter as i32);
@@ -62,11 +62,12 @@ pub fn data_hash<E: AsRef<[u8]>>(entries: impl IntoIterator<Item = E>) -> [u8; 3
     hash.finalize().into()
 }
 
-/// Checks the entries of a block of ours, so that every peer takes them (contract §3.6): at least one,
-/// and each canonical, unless the block holds exactly one CONFIG envelope, whose form is not looked at.
+/// Checks the entries of a block that we produce, so that every peer accepts them
+/// (docs/fabric-contract.md#envelope-encoding). There must be at least one. Each must be canonical, unless the block
+/// holds exactly one CONFIG envelope, whose encoding is not checked.
 ///
-/// Never passes what a peer refuses. Peers are laxer: they let unknown fields at the end of an
-/// envelope pass, and any form of a lone CONFIG_UPDATE.
+/// Never accepts what a peer refuses. Peers are more lenient: they accept unknown fields at the end of an envelope, and
+/// any encoding of a lone CONFIG_UPDATE.
 pub fn check_entries(entries: &[Bytes]) -> Result<(), EntriesError> {
     if entries.is_empty() {
         return Err(EntriesError::Empty);
@@ -99,7 +100,7 @@ pub enum EntriesError {
     Entry {
         /// Position in the block, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// Why the entry is rejected.
         source: CanonicalError,
     },
 }

@@ -1,9 +1,9 @@
 //! The canonical form of an envelope: the one encoding that peers accept inside a block.
 //!
-//! A peer refuses a whole block if one of its envelopes lacks a payload or a signature, or differs
-//! from the re-encoding of its parsed self (contract §3.6, Appendix C.10). Exactly one byte
-//! sequence per (payload, signature) is canonical here: field 1, then field 2, shortest lengths,
-//! nothing else. Go tolerates unknown fields at the end in some versions; they are not canonical.
+//! A peer refuses a whole block if one of its envelopes lacks a payload or a signature, or differs from the re-encoding
+//! of its parsed self (docs/fabric-contract.md#envelope-encoding). Exactly one byte sequence per (payload, signature)
+//! is canonical here: field 1, then field 2, shortest lengths, nothing else. Go tolerates unknown fields at the end in
+//! some versions; they are not canonical.
 //!
 //! The frontend canonicalizes what it receives; every replica checks what it is asked to order.
 
@@ -17,10 +17,10 @@ pub fn check_canonical(envelope: &Bytes) -> Result<(), CanonicalError> {
     check_parsed(envelope, &parsed.payload, &parsed.signature)
 }
 
-/// The canonical form of `envelope`: the same bytes, shared, if they are canonical already, else a
-/// copy of payload and signature without unknown fields and without long spellings.
+/// The canonical form of `envelope`: the same bytes, shared, if they are canonical already, else a copy of payload and
+/// signature without unknown fields, in the shortest encoding.
 ///
-/// Fails if the bytes are no envelope, or if payload or signature is empty.
+/// Fails if the bytes are not an envelope, or if payload or signature is empty.
 pub fn canonicalize(envelope: Bytes) -> Result<Bytes, CanonicalError> {
     let parsed = go::decode::<common::Envelope>(envelope.clone())?;
     match check_parsed(&envelope, &parsed.payload, &parsed.signature) {
@@ -59,10 +59,10 @@ pub(crate) fn check_parsed(envelope: &[u8], payload: &[u8], signature: &[u8]) ->
     }
 }
 
-/// Why an envelope cannot stand in a block as it is.
+/// Why an envelope cannot go into a block as it is.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CanonicalError {
-    /// The bytes are no envelope.
+    /// The bytes do not parse as an envelope.
     #[error("malformed envelope: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// The payload is absent or empty.

@@ -1,7 +1,7 @@
 //! The name of a channel, checked once.
 //!
-//! A `ChannelId` always satisfies Fabric's rule (contract §2.4 step 1), so it may be used as a key
-//! or as part of a path without another look. Copies share one allocation.
+//! A `ChannelId` always satisfies Fabric's rule (docs/fabric-contract.md#names), so it may be used as a key or as part
+//! of a path without further checks. Copies share one allocation.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -30,7 +30,7 @@ impl ChannelId {
         Ok(Self(Arc::from(name)))
     }
 
-    /// The name.
+    /// The name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -39,7 +39,7 @@ impl ChannelId {
 /// Why a name cannot be a channel's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChannelIdError {
-    /// There is no character at all.
+    /// The name is empty.
     #[error("channel ID illegal, cannot be empty")]
     Empty,
     /// More than [`ChannelId::BYTES_MAX`] bytes.
@@ -70,7 +70,7 @@ impl AsRef<str> for ChannelId {
     }
 }
 
-/// Lets an ordered map keyed by channel be asked with the text of a header.
+/// Allows lookups by `&str` in an ordered map keyed by channel.
 impl Borrow<str> for ChannelId {
     fn borrow(&self) -> &str {
         &self.0

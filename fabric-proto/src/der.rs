@@ -1,7 +1,8 @@
 //! DER, the encoding of block headers, ECDSA signatures and X.509 certificates.
 //!
 //! Writers produce the shortest form. Readers accept a length only in its shortest form and never beyond the input.
-//! [`Elements`] reads consecutive elements by the rules of Go's parsers. Contract §3.1 and §3.3.
+//! [`Elements`] reads consecutive elements by the rules of Go's parsers. See docs/fabric-contract.md#block-hashes and
+//! docs/fabric-contract.md#signing.
 
 mod elements;
 
@@ -32,7 +33,7 @@ pub fn read(input: &[u8]) -> Option<Element<'_>> {
     Some(Element { tag, content, raw: &input[..header_length + length], rest: &after_length[length..] })
 }
 
-/// Reads an element and demands its tag.
+/// Reads an element; `None` unless it has this tag.
 pub fn read_tagged(input: &[u8], tag: u8) -> Option<Element<'_>> {
     read(input).filter(|element| element.tag == tag)
 }

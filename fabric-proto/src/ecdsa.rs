@@ -1,12 +1,12 @@
-//! The two integers of an ECDSA signature, for the rule that Fabric adds to ECDSA: only the smaller of `s` and `n -
-//! s` counts.
+//! ECDSA signatures in DER, with Fabric's low-S rule: only the smaller of `s` and `n - s` is accepted.
 //!
-//! Reading follows Go's `encoding/asn1` as Fabric uses it: bytes after the structure and elements after `s` are
-//! ignored, and what is verified is the re-encoding of `(r, s)`. Contract §3.3 (low-S), §7.4 steps 2 and 7.
+//! Lenient parsing follows Go's `encoding/asn1` as Fabric uses it: it ignores bytes after the structure and elements
+//! after `s`, and Fabric verifies the re-encoding of `(r, s)`. See docs/fabric-contract.md#signing and
+//! docs/fabric-contract.md#identity-validation, steps 2 and 7.
 
 use crate::der;
 
-/// The curves whose signatures have an order to compare `s` with.
+/// The NIST curves that certificates of a channel may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Curve {
     /// NIST P-224.
@@ -30,7 +30,7 @@ impl Curve {
         }
     }
 
-    /// `n - s`, as long as the order; `None` when `s` is not below the order.
+    /// `n - s`, padded to the length of the order; `None` when `s` is above the order.
     pub(crate) fn complement(self, s: &[u8]) -> Option<Vec<u8>> {
         let order = self.order();
         let padding = order.len().checked_sub(s.len())?;
@@ -46,7 +46,7 @@ impl Curve {
     }
 }
 
-/// A signature taken apart. Both integers are positive and carry no leading zeros.
+/// A parsed signature. Both integers are positive and have no leading zeros.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EcdsaSignature<'a> {
     r: &'a [u8],
@@ -86,7 +86,7 @@ impl<'a> EcdsaSignature<'a> {
         }
     }
 
-    /// Both integers with leading zeros; `None` if one is longer.
+    /// Both integers, padded with leading zeros to `LENGTH`; `None` if one is longer.
     pub fn padded<const LENGTH: usize>(&self) -> Option<([u8; LENGTH], [u8; LENGTH])> {
         let padded = |magnitude: &[u8]| {
             let mut octets = [0; LENGTH];
@@ -96,12 +96,12 @@ impl<'a> EcdsaSignature<'a> {
         Some((padded(self.r)?, padded(self.s)?))
     }
 
-    /// The signature in DER, as it stands.
+    /// The signature in minimal DER, with `s` unchanged.
     pub fn encode(&self) -> Vec<u8> {
         encode(self.r, self.s)
     }
 
-    /// The signature in DER with the smaller of `s` and `n - s`; `None` when `s` is not below the order.
+    /// The signature in DER with the smaller of `s` and `n - s`; `None` when `s` is above the order.
     pub fn encode_low_s(&self, curve: Curve) -> Option<Vec<u8>> {
         if self.is_low_s(curve) {
             return Some(self.encode());

@@ -1,12 +1,11 @@
-//! An envelope as the service handles it: decoded once, together with the bytes it came as.
+//! An envelope that is decoded once and keeps its original bytes.
 //!
-//! What the ordering service needs to know sits in four nested messages. `Envelope::decode` walks
-//! down once and keeps slices of the received buffer, so nothing is copied and nobody re-encodes to
-//! hash or to relay. The order of the checks is that of Fabric's Broadcast (contract §1.3), and the
-//! errors carry its reasons.
+//! The fields that the ordering service needs are in four nested messages. `Envelope::decode` decodes them once and
+//! keeps slices of the received buffer, so hashing and relaying need no copy and no re-encoding. The checks have the
+//! order and the error texts of Fabric's Broadcast (docs/fabric-contract.md#broadcast).
 //!
-//! The signature header is parsed too but judged later: Broadcast asks for the channel first and
-//! treats a bad signature header as a failure of the signature filter (contract §2.1).
+//! The signature header is parsed too, but an error in it is reported later: Broadcast looks up the channel first and
+//! treats a bad signature header as a failure of the signature filter (docs/fabric-contract.md#filters).
 
 use bytes::Bytes;
 use prost::DecodeError;
@@ -63,7 +62,7 @@ impl Envelope {
         &self.signature
     }
 
-    /// Where the envelope belongs and what it is.
+    /// The header with the envelope's channel and type.
     pub fn channel_header(&self) -> &ChannelHeader {
         &self.channel_header
     }
@@ -104,13 +103,13 @@ impl Envelope {
         Sha256::digest(&self.bytes).into()
     }
 
-    /// Checks that the original bytes may stand in a block as they are; see [`canonical`].
+    /// Checks that the original bytes may go into a block as they are; see [`canonical`].
     pub fn check_canonical(&self) -> Result<(), CanonicalError> {
         canonical::check_parsed(&self.bytes, &self.payload, &self.signature)
     }
 }
 
-/// Why bytes are not an envelope that can be looked at. Texts are Fabric's reasons.
+/// Why bytes do not decode as an envelope. The texts are Fabric's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
     /// The outermost message does not parse.
@@ -131,7 +130,7 @@ pub enum EnvelopeError {
     /// The channel header does not parse.
     #[error("error unmarshalling channel header: error unmarshalling ChannelHeader: {0}")]
     MalformedChannelHeader(#[source] DecodeError),
-    /// The signature header is absent or empty: nobody claims to have signed.
+    /// The signature header is absent or empty, so the envelope names no signer.
     #[error("signature header not set")]
     SignatureHeaderNotSet,
     /// The signature header does not parse.

@@ -1,8 +1,8 @@
-//! Messages as Go's decoder reads them.
+//! Protobuf decoding that behaves like Go's.
 //!
-//! For Go a field that is known, but has another wire type than it is declared with, is an unknown field. The generated decoder refuses
-//! such a message, unless the field is a map: of those it does not look at the wire type. Whoever has to come to the same verdict as a peer
-//! reads with this module.
+//! Go treats a known field with the wrong wire type as an unknown field. The generated decoder refuses such a message,
+//! except for a map field, whose wire type it ignores. Code that must reach the same verdict as a peer decodes with
+//! this module.
 
 use std::borrow::Cow;
 
@@ -11,21 +11,21 @@ use prost::{DecodeError, Message, Name};
 
 use crate::wire::{self, Field, LENGTH_DELIMITED, Malformed};
 
-/// Decodes a message. Fields of another form than they are declared with are passed over, in messages within it too.
+/// Decodes a message. Skips fields with the wrong wire type, also in nested messages.
 ///
 /// # Errors
-/// The bytes are no such message for Go either, or it nests too deep.
+/// Go would refuse the bytes too, or the message nests too deeply.
 pub fn decode<M: Message + Default + Name>(bytes: impl Buf + AsRef<[u8]> + Clone) -> Result<M, DecodeError> {
     let name = (M::PACKAGE, M::NAME);
     let shape = SHAPES.binary_search_by(|shape| (shape.package, shape.name).cmp(&name)).map(|at| &SHAPES[at]);
-    // Where there is no map, whatever the generated decoder takes fits.
+    // Without maps, the generated decoder succeeds only if all wire types match.
     let decoded = shape.is_ok_and(|shape| !shape.has_maps).then(|| M::decode(bytes.clone()));
     if let Some(Ok(message)) = decoded {
         return Ok(message);
     }
     match shape.map(|shape| shape.fit(bytes.as_ref(), 0)) {
         Ok(Ok(Cow::Owned(fitting))) => M::decode(&fitting[..]),
-        // No field has the number zero, so this is the error. A map would have hidden it.
+        // Field number zero is invalid, so this produces the error. Decoding a map would have hidden it.
         Ok(Err(Malformed)) => M::decode(&[0][..]),
         _ => M::decode(bytes),
     }
@@ -34,9 +34,9 @@ pub fn decode<M: Message + Default + Name>(bytes: impl Buf + AsRef<[u8]> + Clone
 /// A message with the numbers and forms of its fields.
 struct Shape {
     package: &'static str,
-    /// With the names of those around it: `SignaturePolicy.NOutOf`.
+    /// Qualified by the enclosing messages: `SignaturePolicy.NOutOf`.
     name: &'static str,
-    /// Is there a map in it, or in a message within it?
+    /// True if it or a nested message has a map field.
     has_maps: bool,
     fields: &'static [(u64, Form)],
 }
@@ -47,9 +47,9 @@ enum Form {
     Number(u64),
     /// Numbers, one by one or packed.
     Numbers(u64),
-    /// Bytes or a text.
+    /// Bytes or a string.
     Content,
-    /// A message, by its place in the table. The entry of a map is one, too.
+    /// A message or a map entry, by its index in `SHAPES`.
     Message(usize),
 }
 
@@ -95,14 +95,14 @@ impl Shape {
     }
 }
 
-/// What is left of a field.
+/// What [`Shape::fit`] does with a field.
 enum Kept {
     AsItIs,
     Changed(Vec<u8>),
     Not,
 }
 
-/// As deep as the generated decoder goes.
+/// The recursion limit of the generated decoder.
 const NESTED_MAX: usize = 100;
 
 include!(concat!(env!("OUT_DIR"), "/shapes.rs"));

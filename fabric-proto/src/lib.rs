@@ -1,13 +1,12 @@
 //! The bytes of Hyperledger Fabric: messages, envelopes, blocks, hashes, signature preimages.
 //!
-//! This crate knows how Fabric writes things down and nothing else. It does no I/O, has no clock,
-//! no thread and no randomness, and every function of it is total: hostile bytes give an error,
-//! never a panic.
+//! This crate holds Fabric's encodings and none of its channel rules. It does no I/O and has no clock, thread or
+//! randomness. Every function is total: malformed bytes give an error, never a panic.
 //!
-//! The messages themselves are generated from `proto/`, one module per wire package. Their bytes
-//! fields are `bytes::Bytes` and share the buffer they were decoded from; their maps are ordered,
-//! so encoding one value gives the same bytes on every replica. Decoding drops unknown fields;
-//! [`go::decode`] does so exactly where Go does, but for messages that nest more than 100 deep.
+//! The messages themselves are generated from `proto/`, one module per wire package. Their bytes fields are
+//! `bytes::Bytes` and share the buffer they were decoded from; their maps are ordered, so encoding one value gives the
+//! same bytes on every replica. Decoding drops unknown fields; [`go::decode`] does so exactly where Go does, except for
+//! messages that nest more than 100 deep.
 #![forbid(unsafe_code)]
 
 pub mod block;

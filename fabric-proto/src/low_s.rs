@@ -1,9 +1,9 @@
-//! ECDSA signatures with the smaller of their two `s` values.
+//! Low-S normalisation of the ECDSA signatures that our own keys produce.
 //!
-//! For each signature `(r, s)` the pair `(r, n - s)` verifies as well; Fabric accepts only the one
-//! with `s <= n / 2` (contract §3.3, §7.4). Signing libraries do not know that rule, so a
-//! signature passes through here before it leaves. Reading is strict DER: this is for what our own
-//! keys produced, not for judging strangers, to whom Go grants trailing bytes.
+//! For each signature `(r, s)` the pair `(r, n - s)` verifies as well; Fabric accepts only the one with `s <= n / 2`
+//! (docs/fabric-contract.md#signing). Signing libraries do not apply that rule, so every signature is normalised here
+//! before it is sent. Parsing is strict DER. Signatures of others, in which Go allows trailing bytes, are parsed by
+//! [`EcdsaSignature::parse_lenient`].
 
 use crate::ecdsa::{self, EcdsaSignature};
 

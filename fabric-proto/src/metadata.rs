@@ -1,9 +1,9 @@
-//! Block metadata: the signed value, the signatures over it, and the five slots.
+//! The five metadata slots of a block.
 //!
-//! Every signature of a block covers the same value bytes, so replicas must build them equally; the
-//! set of signatures may differ between replicas because metadata is not part of the header hash
-//! (contract §0.7, §3.2, §3.3). The value always contains `last_config`, even for index 0: Fabric
-//! crashes on a value without it.
+//! Every signature of a block covers the same value bytes, so replicas must build them identically; the set of
+//! signatures may differ between replicas because metadata is not part of the header hash
+//! (docs/fabric-contract.md#block-metadata, docs/fabric-contract.md#block-signatures). The value always contains
+//! `last_config`, even for index 0: Fabric crashes on a value without it.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -81,8 +81,9 @@ pub fn metadata_value(last_config: u64, consenter_metadata: Bytes) -> Bytes {
     value.encode_to_vec().into()
 }
 
-/// Consenter metadata of a block of ours: the instance whose decision completed it, in the field in which an orderer of
-/// type BFT writes the number of its own decision (`latest_sequence` of SmartBFT's `ViewMetadata`), so that tools show it.
+/// Consenter metadata of a block that we produce: the instance whose decision completed it, in the field in which an
+/// orderer of type BFT writes the number of its own decision (`latest_sequence` of SmartBFT's `ViewMetadata`), so that
+/// tools show it.
 pub fn ordered_by(instance: u64) -> Bytes {
     let mut bytes = Vec::with_capacity(11);
     prost::encoding::uint64::encode(LATEST_SEQUENCE, &instance, &mut bytes);
@@ -91,10 +92,10 @@ pub fn ordered_by(instance: u64) -> Bytes {
 
 const LATEST_SEQUENCE: u32 = 2;
 
-/// The five slots of a block of ours.
+/// The five slots of a block that we produce.
 ///
-/// Arguments as in [`metadata_value`]. Slot LAST_CONFIG is written in every block, as Fabric does;
-/// for index 0 its encoding is empty. The remaining slots belong to peers and to the past.
+/// Arguments as in [`metadata_value`]. Slot LAST_CONFIG is written in every block, as Fabric does; for index 0 its
+/// encoding is empty. The remaining slots are filled by peers or obsolete.
 pub fn block_metadata(
     last_config: u64,
     consenter_metadata: Bytes,
@@ -143,15 +144,15 @@ pub enum MetadataError {
     /// The metadata has too few entries.
     #[error("block metadata has no slot {slot:?}")]
     NoSlot {
-        /// The one that was asked for.
+        /// The missing slot.
         slot: Slot,
     },
     /// The entry is not a `Metadata` message.
     #[error("block metadata slot {slot:?} is malformed: {source}")]
     MalformedSlot {
-        /// The one that was asked for.
+        /// The malformed slot.
         slot: Slot,
-        /// What the decoder said.
+        /// The decoder's error.
         source: DecodeError,
     },
     /// The value inside the slot does not parse.
@@ -221,7 +222,7 @@ mod tests {
         assert!(matches!(last_config_index(&malformed), Err(MetadataError::MalformedSlot { .. })));
         let bad_value = block_with(vec![signatures_slot(Bytes::from_static(b"\xff"), vec![])]);
         assert!(matches!(last_config_index(&bad_value), Err(MetadataError::MalformedValue(_))));
-        // A value that says something, but nothing about the last config.
+        // A value that is not empty but has no `last_config`.
         let silent = block_with(vec![signatures_slot(Bytes::from_static(b"\x12\x01x"), vec![])]);
         assert_eq!(last_config_index(&silent), Err(MetadataError::NoLastConfig));
     }

@@ -1,21 +1,22 @@
 //! Protobuf's wire format as Go's decoder reads it.
 //!
-//! The generated messages drop what they do not know. Wherever unknown fields count, because peers keep them and
-//! compare them, messages are read field by field with this module instead. Contract §2.4 step 9, §3.6.
+//! The generated messages drop unknown fields. Where those matter, because peers keep and compare them, messages are
+//! read field by field with this module. See docs/fabric-contract.md#unknown-fields and
+//! docs/fabric-contract.md#envelope-encoding.
 
-/// One field as it stands on the wire.
+/// One encoded field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Field<'a> {
-    /// What the field is known by.
+    /// The field number.
     pub number: u64,
     wire_type: u64,
     /// The value, with its length in front if it has one.
     value: &'a [u8],
-    /// All of it.
+    /// Tag and value.
     raw: &'a [u8],
 }
 
-/// Bytes that are no sequence of fields.
+/// The bytes are not a sequence of protobuf fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("these bytes are no protobuf message")]
 pub struct Malformed;
@@ -29,13 +30,13 @@ impl<'a> Field<'a> {
         Some((Self { number, wire_type, value, raw }, rest))
     }
 
-    /// The field with its tag, as it stands on the wire.
+    /// The encoded field, tag included.
     #[must_use]
     pub fn raw(&self) -> &'a [u8] {
         self.raw
     }
 
-    /// Has its value the form that this wire type has?
+    /// True if the field has this wire type.
     pub(crate) fn is_of(&self, wire_type: u64) -> bool {
         self.wire_type == wire_type
     }
@@ -87,14 +88,14 @@ pub fn push_number(out: &mut Vec<u8>, number: u64, value: u64) {
     }
 }
 
-/// Appends bytes, a text or a message, empty or not.
+/// Appends bytes, a string or a message, empty or not.
 pub fn push_content(out: &mut Vec<u8>, number: u64, content: &[u8]) {
     push_varint(out, number << 3 | LENGTH_DELIMITED);
     push_varint(out, content.len() as u64);
     out.extend_from_slice(content);
 }
 
-/// Appends bytes or a text, unless empty: proto3 does not write empty ones.
+/// Appends bytes or a string, unless empty: proto3 does not write empty ones.
 pub fn push_bytes(out: &mut Vec<u8>, number: u64, content: &[u8]) {
     if !content.is_empty() {
         push_content(out, number, content);
@@ -163,7 +164,7 @@ const END_GROUP: u64 = 4;
 const FIXED_32: u64 = 5;
 const FIELD_NUMBER_MAX: u64 = (1 << 29) - 1;
 const VARINT_OCTETS_MAX: usize = 10;
-/// Wire groups within wire groups; nobody uses even one.
+/// Nesting limit of protobuf groups, which Fabric's messages do not use.
 const NESTED_GROUPS_MAX: usize = 100;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `MAJORITY Admins`, `2-of(Org1MSP.admin, Org2MSP.admin)`.
+//! Policies as text: `MAJORITY Admins`, `2-of(Org1MSP.admin, Org2MSP.admin)`.
 
 use fabric_channel::config_tree::{PolicyBody, PolicyEntry};
 use fabric_proto::common::implicit_meta_policy::Rule;
@@ -11,12 +11,11 @@ use prost::Message as _;
 
 use super::identity;
 
-/// A policy entry; an absent policy is said to be absent.
+/// A policy entry as text; `no policy` if it has none.
 pub(crate) fn policy_entry(entry: &PolicyEntry) -> String {
     entry.policy.as_ref().map_or_else(|| "no policy".to_owned(), policy)
 }
 
-/// A policy of either kind.
 fn policy(body: &PolicyBody) -> String {
     let bytes = &body.value[..];
     let words = match PolicyType::try_from(body.kind) {
@@ -51,7 +50,7 @@ fn rule(message: &SignaturePolicy, principals: &[MspPrincipal]) -> String {
     }
 }
 
-/// Principals within combined ones stand in opaque bytes, so their nesting is bounded here.
+/// Principals within combined ones are opaque bytes to the decoder, so their nesting is bounded here.
 fn principal(message: &MspPrincipal, depth: usize) -> String {
     let bytes = &message.principal[..];
     let words = match Classification::try_from(message.principal_classification) {

@@ -1,4 +1,4 @@
-//! Whose signature each changed element asks for, who has signed, and who is missing.
+//! The part of the report on the signatures that an update needs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,12 +13,11 @@ use prost::Message as _;
 
 use crate::display::{self, line};
 
-/// The signatures of an update, judged.
+/// The verified signatures of an update.
 #[derive(Debug, Default)]
 pub(crate) struct Signers {
-    /// Whose signatures count.
+    /// The distinct identities whose signatures verify.
     good: Vec<Identity>,
-    /// One line for each signature.
     lines: Vec<String>,
 }
 
@@ -83,7 +82,7 @@ pub(crate) fn describe_authorisation(current: &Bundle, changed: &[ElementKey], s
     }
 }
 
-/// A new element needs nobody's signature: who may change the group that lists it decides.
+/// A new element needs no signature of its own: the `mod_policy` of the group that lists it applies.
 fn is_listed(changed: &[ElementKey], element: &ElementKey) -> bool {
     let parent = element.path().rsplit_once('/').map(|(parent, _)| parent);
     changed.iter().any(|other| other.kind() == ElementKind::Group && Some(other.path()) == parent)

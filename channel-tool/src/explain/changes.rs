@@ -1,4 +1,4 @@
-//! Old and new, element by element.
+//! The part of the report that lists the changed elements.
 
 use std::collections::BTreeSet;
 

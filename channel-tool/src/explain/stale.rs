@@ -1,4 +1,4 @@
-//! Whether an update was made from the present configuration: every element it saw has to be as it was.
+//! The part of the report on stale versions: elements that have changed since the update was made.
 
 use std::collections::BTreeMap;
 

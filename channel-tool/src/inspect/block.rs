@@ -1,4 +1,4 @@
-//! A block: header, metadata, signatures, entries.
+//! The text output for a block.
 
 use fabric_proto::Envelope;
 use fabric_proto::block::{self, SLOT_COUNT, data_hash};
@@ -37,7 +37,7 @@ pub(super) fn describe(block: &Block, report: &mut String) {
             Err(why) => line!(report, "    {index}: {why}"),
         }
     }
-    // The form of a lone CONFIG envelope is not looked at by anybody.
+    // The encoding of a lone CONFIG envelope is not checked by peers, so not here either.
     if let Err(why) = block::check_entries(block.entries()) {
         line!(report, "  data form      {why}");
     }

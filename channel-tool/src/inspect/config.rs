@@ -1,4 +1,4 @@
-//! A configuration as a tree.
+//! The text output for a configuration tree.
 
 use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 

@@ -1,4 +1,4 @@
-//! An envelope: its headers, and its content if that is a configuration or an update.
+//! The text output for an envelope.
 
 use fabric_channel::ConfigContent;
 use fabric_channel::authoring::SignedUpdate;

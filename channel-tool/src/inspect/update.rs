@@ -1,4 +1,4 @@
-//! An update: what it reads, what it writes, who has signed.
+//! The text output for an update.
 
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::Group;
@@ -8,7 +8,7 @@ use prost::Message as _;
 use super::config::describe_group;
 use crate::display::{self, line};
 
-/// Both sets, and who claims to have signed. Whether signatures are good depends on a configuration: `explain`.
+/// Prints both sets and the claimed signers. Verifying the signatures needs a configuration; `explain` does that.
 pub(super) fn describe(update: &SignedUpdate, report: &mut String) {
     line!(report, "update of channel {}", update.channel_id());
     line!(report, "reads");

@@ -1,4 +1,4 @@
-//! The way back: the definition of an organisation, as `configtxgen -printOrg` prints it, into its group.
+//! Parsing of an organisation's group from the JSON that `configtxgen -printOrg` prints.
 
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
@@ -200,7 +200,7 @@ fn text_at(json: &Json, key: &str) -> anyhow::Result<String> {
     field(json, key).as_str().map(str::to_owned).with_context(|| format!("{key}: a text is expected"))
 }
 
-/// Absent numbers are zero; 64-bit ones are texts.
+/// Absent numbers are zero; 64-bit ones are strings.
 fn number_at(json: &Json, key: &str) -> anyhow::Result<i64> {
     number(field(json, key)).with_context(|| key.to_owned())
 }

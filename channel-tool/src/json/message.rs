@@ -1,4 +1,4 @@
-//! Blocks, envelopes and updates.
+//! JSON for the messages around a configuration: blocks, envelopes, updates.
 
 use fabric_channel::ConfigContent;
 use fabric_channel::authoring::SignedUpdate;
@@ -50,7 +50,7 @@ pub(crate) fn envelope(envelope: &Envelope) -> Json {
 
 fn config_content(bytes: &bytes::Bytes) -> Option<Json> {
     let content = ConfigContent::decode(bytes).ok()?;
-    // Only an update is looked into: envelopes within envelopes could go on for ever.
+    // Only an update is decoded further: envelopes could otherwise nest without bound.
     let last_update = |update: &common::Envelope| {
         let bytes = update.encode_to_vec().into();
         if SignedUpdate::read(&bytes).is_ok() { entry(&bytes) } else { base64(&bytes) }

@@ -1,4 +1,4 @@
-//! MSP definitions and identities.
+//! JSON for the messages of the package `msp`.
 
 use fabric_proto::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig, SerializedIdentity};
 use prost::Message as _;
@@ -59,7 +59,7 @@ fn ou_identifier(unit: &FabricOuIdentifier) -> Json {
     })
 }
 
-/// A marshalled `SerializedIdentity`; nobody is `null`.
+/// A marshalled `SerializedIdentity`; empty bytes are `null`.
 pub(super) fn identity(bytes: &[u8]) -> Json {
     match SerializedIdentity::decode(bytes) {
         _ if bytes.is_empty() => Json::Null,

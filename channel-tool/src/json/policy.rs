@@ -1,4 +1,4 @@
-//! Policies.
+//! JSON for policies.
 
 use fabric_channel::config_tree::PolicyBody;
 use fabric_proto::common::implicit_meta_policy::Rule;

@@ -1,4 +1,4 @@
-//! The configuration tree and the values in it.
+//! JSON for the configuration tree.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `config.yaml` of an MSP folder: organizational units and the roles they stand for.
+//! The organizational units in `config.yaml` of an MSP folder.
 //!
 //! The file is written by tools or copied from examples, always in YAML's block style with one key on a line. Only
 //! that style is read; anything else is an error that names its line.
@@ -11,7 +11,6 @@ use fabric_proto::msp::{FabricNodeOUs, FabricOuIdentifier};
 
 use crate::files;
 
-/// What the file says.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Units {
     pub(super) organizational_unit_identifiers: Vec<FabricOuIdentifier>,
@@ -85,8 +84,8 @@ struct Entry {
 
 fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries = Vec::new();
-    // Keys with their indentation counted twice; the mark of a list item stands one deeper than its column, because it
-    // may stand below its list without indentation. Item n is named by n + 1 dashes.
+    // The open keys, each with twice its indentation. The dash of a list item counts one deeper than its column,
+    // because an item need not be indented below its list. Item n is named by n + 1 dashes.
     let mut open: Vec<(usize, String)> = Vec::new();
     let mut items = 0;
     for (line, raw) in (1..).zip(text.lines().take(LINES_MAX)) {

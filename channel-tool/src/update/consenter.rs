@@ -1,4 +1,4 @@
-//! `channel update consenter`.
+//! `channel update consenter`: updates of the ordering nodes.
 
 use std::path::Path;
 

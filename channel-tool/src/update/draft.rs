@@ -1,4 +1,6 @@
-//! From an edit to a file: the update is computed, judged as orderers will judge it, explained and written.
+//! The path from an edit to an update file.
+//!
+//! The update is computed, validated by the orderers' rules, explained and written.
 
 use anyhow::Context as _;
 use fabric_channel::ExpiryCheck;

@@ -1,4 +1,4 @@
-//! `channel update org`.
+//! `channel update org`: updates of the organisations.
 
 use anyhow::Context as _;
 use fabric_channel::authoring::edit::{
@@ -62,7 +62,7 @@ fn definition(arguments: &OrgAddArgs, side: OrganizationSide) -> anyhow::Result<
     })
 }
 
-/// Addresses of the command line stand instead of those in the definition.
+/// Addresses from the command line replace those in the definition.
 fn with_addresses(mut group: Group, endpoints: &[String], anchor_peers: &[(String, u16)]) -> Group {
     let value = |message: Vec<u8>| Value { value: message.into(), mod_policy: "Admins".to_owned(), ..Value::default() };
     if !endpoints.is_empty() {

@@ -1,4 +1,4 @@
-//! `channel update sign` and `channel update wrap`.
+//! The subcommands that sign: `channel update sign`, `channel update wrap`.
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! A chain under verification: its tip and the configuration in force.
+//! The state of a chain under verification.
 
 use anyhow::{Context as _, bail, ensure};
 use fabric_channel::update;
@@ -7,7 +7,7 @@ use fabric_proto::Envelope;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 
-/// What is known of a chain so far.
+/// The verified tip, with the configuration in force after it.
 #[derive(Debug)]
 pub(super) struct Chain {
     config: ChannelConfig,
@@ -77,7 +77,7 @@ impl Chain {
         Ok(next)
     }
 
-    /// What a peer demands of a CONFIG transaction.
+    /// Applies a peer's checks to a CONFIG transaction.
     fn transition(&self, block: &Block, envelope: &Envelope) -> anyhow::Result<ChannelConfig> {
         let signed = envelope.signature_header().map_err(Clone::clone)?;
         if signed.creator.is_empty() || signed.nonce.is_empty() || envelope.channel_header().epoch != 0 {
@@ -118,7 +118,7 @@ mod tests {
         assert!(text.contains("the update that it names leads to another configuration"), "{text}");
         let text = refusal(&self::altered(|content| content.last_update = None));
         assert!(text.contains("does not say which update led to its configuration"), "{text}");
-        // Signed again, but not changed: the test's own doing is not what is refused.
+        // Signed again without a change, it is accepted: the refusals above do not come from re-signing.
         assert!(chain().next_config(&self::altered(|_| {})).is_ok());
     }
 

@@ -12,7 +12,7 @@ use fabric_proto::metadata::last_config_index;
 use super::chain::Chain;
 use super::read_block;
 
-/// A block that somebody trusts.
+/// A block that the user trusts.
 #[derive(Debug)]
 pub(super) struct Trusted {
     pub(super) number: u64,
@@ -68,7 +68,7 @@ pub(super) fn from_trusted(
     Ok(Chain::new(config, config_number, number, header.hash()))
 }
 
-/// A header that belongs to the data.
+/// The header, if its data hash matches the data.
 fn checked_header(block: &Block) -> anyhow::Result<&BlockHeader> {
     let header = block.header.as_ref().context("no header")?;
     ensure!(

@@ -1,10 +1,10 @@
 //! The update that leads from one configuration to another.
 //!
-//! The sets are minimal in the way that Fabric's `configtxlator compute_update` makes them, because administrators
-//! read them before they sign: a changed leaf stands in the write set only, with the next version; a group whose list
-//! of members changes is written anew with the next version and lists the members that stay by their versions, in
-//! both sets; a group on the way to a change stands in both sets with its version. Versions in the desired tree are
-//! not looked at. Contract §2.4.
+//! The sets are minimal in the way that Fabric's `configtxlator compute_update` makes them, because administrators read
+//! them before they sign: a changed leaf appears in the write set only, with the next version; a group whose list of
+//! members changes is rewritten with the next version and lists the members that stay by their versions, in both sets;
+//! a group on the way to a change appears in both sets with its version. Versions in the desired tree are ignored. See
+//! docs/fabric-contract.md#config-updates.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +16,19 @@ use crate::config::config_tree::{ConfigTree, Group};
 /// Read set and write set of an update.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateSets {
-    /// What must still be as the author saw it.
+    /// The read set: the versions that the update was computed from, which must still hold.
     pub read_set: Group,
-    /// What shall be.
+    /// The write set: the elements after the update.
     pub write_set: Group,
 }
 
 /// Why there is no update between two configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NoDifference {
-    /// They are equal but for their versions.
+    /// The configurations differ in their versions at most.
     #[error("nothing would change: the configuration is already as it shall be")]
     Equal,
-    /// One of them is empty.
+    /// One of the configurations has no channel group.
     #[error("a configuration without channel group cannot be compared")]
     NoChannelGroup,
 }
@@ -45,20 +45,19 @@ pub fn compute_update(current: &ConfigTree, desired: &ConfigTree) -> Result<Upda
     Ok(UpdateSets { read_set: change.read.unwrap_or_default(), write_set: change.write })
 }
 
-/// How one member gets from what it is to what it shall be.
+/// The entries of one changed member in the read set and the write set.
 struct Change<M> {
-    /// What the read set says of it, if anything.
     read: Option<M>,
     write: M,
 }
 
 /// A group, value or policy.
 trait Member: Sized {
-    /// None if both are equal but for versions.
+    /// None if both are equal apart from their versions.
     fn change(current: &Self, desired: &Self) -> Option<Change<Self>>;
-    /// Nothing but the version: how a set names a member that stays.
+    /// The version alone, by which a set lists an unchanged member.
     fn mention(&self) -> Self;
-    /// As a member that does not exist yet.
+    /// A copy with all versions at zero, for a member that does not exist yet.
     fn as_new(&self) -> Self;
 }
 
@@ -127,9 +126,9 @@ fn all_new<M: Member>(members: &BTreeMap<String, M>) -> BTreeMap<String, M> {
 struct Members<M> {
     read: BTreeMap<String, M>,
     write: BTreeMap<String, M>,
-    /// Those that stay as they are, by version only.
+    /// The unchanged members, with their versions only.
     same: BTreeMap<String, M>,
-    /// True if one comes or goes: then the group itself changes.
+    /// True if a member is added or removed, which changes the group itself.
     is_list_changed: bool,
 }
 
@@ -152,7 +151,7 @@ impl<M: Member + Clone> Members<M> {
         Self { read, write, same, is_list_changed }
     }
 
-    /// A group that is written anew lists also the members that stay.
+    /// A rewritten group also lists its unchanged members.
     fn place(self, with_same: bool, read: &mut BTreeMap<String, M>, write: &mut BTreeMap<String, M>) {
         read.extend(self.read);
         write.extend(self.write);

@@ -1,7 +1,7 @@
-//! What differs between two configurations, element by element, for people to read.
+//! The differences between two configurations, element by element, for display.
 //!
-//! Versions are left out: they follow from the changes. A group that comes or goes is one difference, with all that
-//! it holds.
+//! Versions are left out: they follow from the changes. A group that is added or removed is one difference, with all
+//! that it holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +11,22 @@ use crate::config::config_tree::{ConfigTree, Group, PolicyEntry, Value};
 /// An element that is not the same in two configurations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference<'a> {
-    /// Absolute, beginning with `/Channel`.
+    /// The absolute path, beginning with `/Channel`.
     pub path: String,
-    /// As it was; absent if it is new.
+    /// The old content; absent if the element is added.
     pub old: Option<Content<'a>>,
-    /// As it shall be; absent if it goes.
+    /// The new content; absent if the element is removed.
     pub new: Option<Content<'a>>,
 }
 
 /// One side of a difference. Both sides are of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content<'a> {
-    /// A group.
+    /// A group with all its members.
     Group(&'a Group),
-    /// A value.
+    /// A leaf that holds a value.
     Value(&'a Value),
-    /// A policy.
+    /// A leaf that holds a policy.
     Policy(&'a PolicyEntry),
 }
 

@@ -1,4 +1,4 @@
-//! An update before anybody has signed it.
+//! An unsigned update.
 
 use bytes::Bytes;
 use fabric_proto::common::ConfigUpdateEnvelope;

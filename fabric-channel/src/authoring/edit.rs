@@ -1,8 +1,7 @@
-//! The everyday changes of a channel, each on the tree of its configuration.
+//! Common edits of a configuration tree.
 //!
-//! An edit changes what it is asked to change and keeps all else, fields that are not known included. It refuses
-//! only what has no meaning, such as removing a consenter that is not there; whether the result is a valid channel
-//! is for [`super::Outcome`] to say.
+//! An edit keeps everything that it does not change, unknown fields included. It refuses only meaningless requests,
+//! such as removing a consenter that does not exist. [`super::Outcome`] checks whether the result is a valid channel.
 
 mod access;
 mod batch;
@@ -25,61 +24,61 @@ pub use organization::{
     set_endpoints,
 };
 
-/// Why an edit makes no sense.
+/// Why an edit cannot be applied.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EditError {
-    /// A group that the edit works on.
+    /// A group or value that the edit needs is missing.
     #[error("{0} is missing in this configuration")]
     Missing(String),
-    /// A value that the edit works on.
+    /// A value that the edit changes does not parse.
     #[error("{0} does not parse")]
     Malformed(String),
-    /// It would be there twice.
+    /// The element to add exists already.
     #[error("{0} exists already")]
     Exists(String),
-    /// An ACL that is not set.
+    /// The resource has no ACL entry.
     #[error("/Channel/Application/ACLs: nothing is set for {0:?}")]
     NoAcl(String),
-    /// A consensus type that has no consenters that can be edited.
+    /// The consensus type is neither BFT nor etcdraft.
     #[error(
         "/Channel/Orderer/ConsensusType: consenters of type {0:?} cannot be edited, only of \"BFT\" and \"etcdraft\""
     )]
     ConsensusType(String),
-    /// Not one of the consenters.
+    /// No consenter matches the selector.
     #[error("there is no consenter {wanted}; there are {present}")]
     UnknownConsenter {
-        /// As asked for.
+        /// The id or address in the selector.
         wanted: String,
-        /// The consenters there are, in words.
+        /// The ids and addresses of the existing consenters.
         present: String,
     },
-    /// More than one consenter answers to an address.
+    /// More than one consenter has the selected address.
     #[error("several consenters have the address {0}: name one by its id")]
     AmbiguousConsenter(String),
-    /// The id of another consenter.
+    /// Another consenter has this id.
     #[error("consenter id {0} is in use")]
     IdInUse(u32),
-    /// The address of another consenter.
+    /// Another consenter has this address.
     #[error("another consenter has the address {0}")]
     AddressInUse(String),
-    /// The key by which another consenter is known.
+    /// The consenter with this id has the same signing key.
     #[error("consenter {0} has the same signing key")]
     KeyInUse(u32),
-    /// A certificate that nobody could check signatures with.
+    /// The identity certificate does not parse.
     #[error("the identity of consenter {id}: {why}")]
     Identity {
-        /// The consenter.
+        /// The id of the consenter.
         id: u32,
-        /// What is wrong with it.
+        /// Why the certificate does not parse.
         why: CertificateError,
     },
-    /// A part that type BFT needs of a consenter.
+    /// A field that type BFT requires is missing.
     #[error("a consenter of type BFT needs {0}")]
     Needed(&'static str),
-    /// A part that type etcdraft has no place for.
+    /// A field is given that type etcdraft does not have.
     #[error("a consenter of type etcdraft has no {0}")]
     NotKept(&'static str),
-    /// Nobody would be left.
+    /// The edit would remove the last consenter.
     #[error("the last consenter cannot be removed")]
     LastConsenter,
 }

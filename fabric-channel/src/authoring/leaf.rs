@@ -1,16 +1,15 @@
-//! Values and policies: elements without members, alike in all that matters when configurations are compared.
+//! What the leaves of a configuration tree have in common when configurations are compared.
 
 use crate::config::config_tree::{PolicyEntry, Value};
 
 /// A value or a policy.
 pub(super) trait Leaf: Clone + Default + PartialEq {
-    /// Its version.
     fn version(&self) -> u64;
 
     /// The same with another version.
     fn at_version(&self, version: u64) -> Self;
 
-    /// Are both equal but for their versions?
+    /// True if both are equal apart from their versions.
     fn is_same(&self, other: &Self) -> bool {
         self.at_version(other.version()) == *other
     }

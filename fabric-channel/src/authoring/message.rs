@@ -1,4 +1,4 @@
-//! Changing single fields of a marshalled message and leaving all others alone, known or not.
+//! Edits of single fields of a marshalled message that preserve all other fields, unknown ones included.
 
 use bytes::Bytes;
 use fabric_proto::wire::{self, Malformed, push_content, push_number};
@@ -34,7 +34,7 @@ impl Fields {
         self.replace(number, [bytes].into_iter().filter(|bytes| !bytes.is_empty()));
     }
 
-    /// Replaces a text, a message, or a repeated field of either.
+    /// Replaces a string, a message, or a repeated field of either.
     pub(super) fn set_contents<C: AsRef<[u8]>>(&mut self, number: u64, contents: impl IntoIterator<Item = C>) {
         self.replace(
             number,

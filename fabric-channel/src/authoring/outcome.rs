@@ -1,9 +1,8 @@
-//! What an update would lead to if everybody whom it needs had signed.
+//! A dry run of an update, as if it had all required signatures.
 //!
-//! Authorisation comes first in the update algorithm, so that an update without signatures fails before anybody
-//! learns whether its result would be valid. Here the same algorithm runs on a copy of the present configuration in
-//! which a policy that nobody has to satisfy governs every element, and the copy's traces are removed from the
-//! result.
+//! The update algorithm checks authorisation first, so an unsigned update fails before its result is validated. Here
+//! the same algorithm runs on a copy of the present configuration in which an always satisfied policy governs every
+//! element. That policy is then removed from the result.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ use crate::update::config_change::{ChangeError, ConfigChange, OrderableError};
 use crate::update::raft_rules::ExpiryCheck;
 use crate::update::{self, ElementKey};
 
-/// The result of an update whose signatures were not looked at.
+/// The result of an update, without regard to its signatures.
 #[derive(Debug, Clone)]
 pub struct Outcome {
     tree: ConfigTree,
@@ -29,19 +28,19 @@ pub struct Outcome {
     validity: Result<ChannelConfig, OutcomeFlaw>,
 }
 
-/// Why no orderer should order a configuration, however many have signed the update to it.
+/// Why a configuration must not be ordered, whatever signatures the update has.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OutcomeFlaw {
     /// Fabric refuses it too.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// Fabric would let it pass, and its orderers would halt.
+    /// Fabric would accept it, and its orderers would halt.
     #[error(transparent)]
     Orderable(#[from] OrderableError),
 }
 
 impl Outcome {
-    /// Evaluates an update as if it were signed by everybody.
+    /// Evaluates an update as if it had all required signatures.
     ///
     /// # Errors
     /// [`ChangeError`] if it cannot be applied to the present configuration at all.
@@ -65,7 +64,7 @@ impl Outcome {
         &self.changed
     }
 
-    /// The configuration taken apart, if it can follow the present one.
+    /// The parsed configuration, if it can follow the present one.
     ///
     /// # Errors
     /// [`OutcomeFlaw`].
@@ -74,10 +73,10 @@ impl Outcome {
     }
 }
 
-/// The present configuration, open to everybody.
+/// A copy of the present configuration that can be changed without signatures.
 struct Open {
     bundle: Bundle,
-    /// Name of the policy in the root group that nobody has to satisfy.
+    /// Name of the always satisfied policy in the root group.
     policy: String,
     /// Its absolute path, which governs every element.
     mod_policy: String,
@@ -109,7 +108,7 @@ impl Open {
         tree
     }
 
-    /// Elements that the update does not write have their own mod_policy back.
+    /// Restores the `mod_policy` of the elements that the update does not write.
     fn restore_group(&self, group: &mut Group, present: Option<&Group>) {
         let Some(present) = present else {
             return;
@@ -144,7 +143,7 @@ impl Open {
     }
 }
 
-/// A mod_policy that names no policy stays: nobody can satisfy it, so the element cannot be changed.
+/// A `mod_policy` that names no policy is kept: it cannot be satisfied, so the element cannot be changed.
 fn open_group(group: &mut Group, path: &str, policies: &PolicyTree, mod_policy: &str) {
     let open = |present: &mut String| {
         let found = if present.starts_with('/') {

@@ -1,4 +1,4 @@
-//! An update on its way: collecting signatures, then wrapped by the one who sends it.
+//! An update that collects signatures until its sender wraps it in an envelope.
 
 use bytes::Bytes;
 use fabric_proto::common::{
@@ -21,30 +21,30 @@ pub struct SignedUpdate {
     content: ConfigUpdateEnvelope,
 }
 
-/// Why bytes are no update that can be signed.
+/// Why bytes are not an update that can be signed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SignedUpdateError {
-    /// None of the three forms.
+    /// The bytes are in none of the three accepted forms.
     #[error("neither a CONFIG_UPDATE envelope nor a ConfigUpdateEnvelope nor a ConfigUpdate")]
     NotAnUpdate,
-    /// Another kind of envelope.
+    /// The envelope is not of type CONFIG_UPDATE.
     #[error("an envelope of header type {0}, not CONFIG_UPDATE (2)")]
     OtherEnvelope(i32),
-    /// Header and update contradict each other, and orderers would look for the wrong channel.
+    /// The header and the update name different channels, so orderers would look up the wrong one.
     #[error("the header of the envelope names channel {header:?}, the update in it is for {update:?}")]
     OtherChannel {
-        /// In the channel header.
+        /// The channel in the channel header.
         header: String,
-        /// In the update.
+        /// The channel in the update.
         update: String,
     },
-    /// No room for one more.
+    /// The update has the maximum number of signatures already.
     #[error("an update can have {UPDATE_SIGNATURES_MAX} signatures at most")]
     TooManySignatures,
 }
 
 impl SignedUpdate {
-    /// Reads an update in any of the forms in which tools hand it around: a CONFIG_UPDATE envelope, a
+    /// Reads an update in any of the forms in which tools exchange it: a CONFIG_UPDATE envelope, a
     /// `ConfigUpdateEnvelope`, or the bare `ConfigUpdate`.
     ///
     /// # Errors
@@ -73,8 +73,8 @@ impl SignedUpdate {
         Self::from_config_update(&content.config_update, content.signatures)
     }
 
-    /// A message counts as an update if it writes something and what would be its channel is text: the two outer forms
-    /// have a message there, which begins with a control character. Whether the channel is right is judged later.
+    /// A message is taken for an update if it has a write set and field 1 is text. The two outer forms have a message
+    /// in field 1, which begins with a control character. The channel name is validated later.
     fn from_config_update(bytes: &Bytes, signatures: Vec<ConfigSignature>) -> Option<Self> {
         let (mut channel_id, mut read_set, mut write_set) = (String::new(), Group::default(), None);
         let mut decoder = Decoder::new(bytes);
@@ -94,19 +94,19 @@ impl SignedUpdate {
         Some(Self { channel_id, read_set, write_set: write_set?, content })
     }
 
-    /// The channel it is for.
+    /// The channel that the update names.
     #[must_use]
     pub fn channel_id(&self) -> &str {
         &self.channel_id
     }
 
-    /// What its author saw.
+    /// The read set: the versions that the update was computed from, which must still hold.
     #[must_use]
     pub fn read_set(&self) -> &Group {
         &self.read_set
     }
 
-    /// What shall be.
+    /// The write set: the elements after the update.
     #[must_use]
     pub fn write_set(&self) -> &Group {
         &self.write_set

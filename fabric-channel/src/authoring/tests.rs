@@ -1,4 +1,4 @@
-//! What is written here, the update algorithm leads to: on real channels, real updates and random changes.
+//! Tests that authored updates lead to the desired tree under the update algorithm.
 
 #![allow(clippy::unwrap_used)]
 
@@ -68,7 +68,7 @@ fn outcome(current: &ChannelConfig, desired: &ConfigTree) -> Outcome {
     Outcome::of(current.bundle(), &Envelope::decode(envelope).unwrap(), ExpiryCheck::Skip).unwrap()
 }
 
-/// Two fields that nobody knows.
+/// Two unknown fields.
 fn unknown_fields() -> Bytes {
     Bytes::from_static(b"\xc0\x3e\x05\xca\x3e\x01x")
 }

@@ -1,8 +1,7 @@
-//! Which blocks an operator may join a channel with, as far as the block alone tells (contract §5, join-block rules).
+//! The checks on a join block that need nothing but the block (docs/fabric-contract.md#joining-a-channel).
 //!
-//! The block is not verified: the operator vouches for it, and the chain that is fetched has to meet it later. What is
-//! looked for is whether a channel for applications can be made of it at all. The texts are those that Fabric's tools and
-//! tests know.
+//! The block is not verified: the operator vouches for it, and the fetched chain must match it later. The checks only
+//! establish that it describes an application channel. The error texts are those that Fabric's tools and tests expect.
 
 use fabric_proto::common::Block;
 use thiserror::Error;
@@ -13,28 +12,28 @@ use crate::config::channel_config::{ConfigError, bundle_of};
 /// Why no channel can be joined with a block.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JoinBlockError {
-    /// Anything but exactly one CONFIG envelope in it.
+    /// The block does not hold exactly one CONFIG envelope.
     #[error("block is not a config block")]
     NotAConfigBlock,
-    /// Blocks have metadata, genesis blocks too.
+    /// The block has no metadata, which even a genesis block must have.
     #[error("invalid block: does not have metadata")]
     NoMetadata,
-    /// Damaged.
+    /// The data hash in the header does not match the data.
     #[error("invalid block: Header.DataHash is different from Hash(block.Data)")]
     DataHash,
-    /// Its configuration is not valid for anybody.
+    /// The configuration is invalid for every peer and orderer.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A system channel.
+    /// The configuration is that of a system channel.
     #[error("invalid config: contains consortiums: system channel not supported")]
     Consortiums,
-    /// A channel for nobody.
+    /// The configuration has no application group.
     #[error("invalid config: must contain application config")]
     NoApplication,
 }
 
-/// The configuration in a block that a channel may be joined with. Whether this service can order the channel is asked
-/// by [`crate::ChannelConfig::from_bundle`].
+/// The configuration in a block that a channel may be joined with. [`crate::ChannelConfig::from_bundle`] checks whether
+/// this service can order the channel.
 ///
 /// # Errors
 /// [`JoinBlockError`].

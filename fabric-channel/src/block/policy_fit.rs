@@ -1,11 +1,11 @@
-//! Which sets of consenters satisfy BlockValidation, beside which sets are a quorum of the protocol.
+//! Comparison of the BlockValidation policy with the quorums of the protocol.
 //!
-//! A block that leaves before it is decided must not be believed by peers unless a quorum of the protocol has signed it, so
-//! every set of signers that satisfies the policy has to be a quorum. And a quorum that does not satisfy the policy makes
-//! peers wait for signatures which the protocol does not need.
+//! Peers must not accept a tentative block (one released before its decision) unless a quorum of the protocol has
+//! signed it. So every set of signers that satisfies the policy has to be a quorum. Conversely, a quorum that does not
+//! satisfy the policy makes peers wait for signatures that the protocol does not need.
 //!
-//! Policies are taken for more lenient than they are: a leaf may be given to any signer who could meet it, in whatever order
-//! the signatures come. So what is said to need a quorum does.
+//! The analysis over-approximates the policy: any signer that could satisfy a leaf may be assigned to it, in any order
+//! of signatures. So a policy that is reported to need a quorum does need one.
 
 use crate::config::channel_config::ChannelConfig;
 use crate::config::consenter::Consenter;
@@ -13,19 +13,19 @@ use crate::msp::identity::Identity;
 use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, Rule, SignaturePolicy};
 use crate::policy::principal::Principal;
 
-/// How the policy of a channel and the quorums of its consenters go together.
+/// Where the policy of a channel and the quorums of its consenters differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyFit {
-    /// Ids of the fewest consenters who satisfy the policy and are no quorum, if there are such.
+    /// Ids of a smallest set of consenters that satisfies the policy and is not a quorum, if there is one.
     pub lighter: Option<Vec<u32>>,
-    /// Ids of the fewest consenters who are a quorum and cannot satisfy the policy, if there are such.
+    /// Ids of a smallest quorum that cannot satisfy the policy, if there is one.
     pub wanting: Option<Vec<u32>>,
 }
 
-/// Why it cannot be said.
+/// Why the comparison is not possible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFitError {
-    /// Their sets are too many to be looked at.
+    /// There are too many consenters to enumerate their subsets.
     #[error("{0} consenters are too many to tell ({CONSENTERS_TOLD_MAX} at most)")]
     TooMany(usize),
     /// The policy can be satisfied in too many ways.
@@ -33,8 +33,8 @@ pub enum PolicyFitError {
     TooComplex,
 }
 
-/// Compares the policy of a channel with its quorums. `is_quorum` is asked about sets of consenters: bit `i` stands for the
-/// `i`-th in the order of [`ChannelConfig::consenters`].
+/// Compares the policy of a channel with its quorums. `is_quorum` is called with sets of consenters: bit `i` stands for
+/// the `i`-th in the order of [`ChannelConfig::consenters`].
 ///
 /// # Errors
 /// [`PolicyFitError`].
@@ -60,13 +60,13 @@ pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Re
     })
 }
 
-/// Who a consenter is when it signs.
+/// What is known of the identity that a consenter signs with.
 enum Signer {
     /// Its configured identity.
     Known(Identity),
-    /// Somebody of this MSP: type etcdraft does not say who.
+    /// Some identity of this MSP: type etcdraft does not configure which.
     Of(String),
-    /// Somebody.
+    /// Any identity.
     Unknown,
 }
 
@@ -77,7 +77,7 @@ impl Signer {
         known.map_or_else(|| Self::Of(msp_id.clone()), Self::Known)
     }
 
-    /// Could its signature be the one that a leaf asks for?
+    /// True if its signature could satisfy the principal.
     fn may_satisfy(&self, principal: &Principal) -> bool {
         match (self, principal) {
             (_, Principal::Never) => false,
@@ -91,7 +91,7 @@ impl Signer {
     }
 }
 
-/// Sets of consenters, by their bits.
+/// A family of sets of consenters, indexed by bit mask.
 #[derive(Clone)]
 struct Sets(Vec<bool>);
 
@@ -100,7 +100,7 @@ impl Sets {
         Self(vec![false; 1 << signers])
     }
 
-    /// The set of nobody.
+    /// The family that holds only the empty set.
     fn nobody(signers: usize) -> Self {
         let mut sets = Self::none(signers);
         sets.add(0);
@@ -119,10 +119,10 @@ impl Sets {
         (0..).zip(&self.0).filter(|(_, is_in)| **is_in).map(|(set, _)| set)
     }
 
-    /// These sets and all that contain one of them.
+    /// These sets and all their supersets.
     fn and_more(&self) -> Self {
         let mut more = self.clone();
-        // A set without one of its members is a smaller number, so it has been looked at.
+        // A set without one of its members is a smaller number, so it has been visited.
         for set in 0..self.0.len() as u32 {
             if bits(set).any(|bit| more.has(set & !bit)) {
                 more.add(set);
@@ -138,7 +138,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// The sets of signers that a policy can be satisfied by, each without anybody who is not needed.
+    /// The sets of signers that satisfy a policy, without signers that the policy does not use.
     fn sets_of(&mut self, policy: &Policy) -> Result<Sets, PolicyFitError> {
         match policy {
             Policy::Signature(policy) => self.sets_of_rule(policy, policy.rule()),
@@ -165,7 +165,8 @@ impl Search<'_> {
         }
     }
 
-    /// Fabric holds a threshold of none for met while no child is, which nobody can rely on: it may be met by nobody.
+    /// In Fabric a threshold of zero is met only while no child is satisfied. That is no guarantee, so the empty set
+    /// counts as satisfying it here.
     fn sets_of_children(&mut self, policy: &ImplicitMetaPolicy) -> Result<Sets, PolicyFitError> {
         let children = policy.children().iter().filter_map(|(_, child)| child.as_ref());
         let sets = children.map(|child| self.sets_of(child)).collect::<Result<Vec<_>, _>>()?;
@@ -173,7 +174,7 @@ impl Search<'_> {
         self.some_of(policy.threshold(), &sets, |_, _| true)
     }
 
-    /// The unions of sets of so many of the parts.
+    /// All unions of one set from each of `count` different parts.
     fn some_of(
         &mut self,
         count: usize,
@@ -213,7 +214,7 @@ fn bits(set: u32) -> impl Iterator<Item = u32> {
     (0..u32::BITS).map(|at| 1 << at).filter(move |bit| set & bit != 0)
 }
 
-/// For people: `consenters 1, 2 and 5`.
+/// Formats ids for display: `consenters 1, 2 and 5`.
 #[must_use]
 pub fn name_consenters(ids: &[u32]) -> String {
     let mut names: Vec<String> = ids.iter().map(u32::to_string).collect();
@@ -225,7 +226,7 @@ pub fn name_consenters(ids: &[u32]) -> String {
     }
 }
 
-/// There are 65,536 sets of so many.
+/// So many consenters have 65,536 subsets.
 const CONSENTERS_TOLD_MAX: usize = 16;
 
 /// Takes a second at most.

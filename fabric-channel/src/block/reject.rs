@@ -17,13 +17,13 @@ pub enum Reject {
     /// The identifier header does not parse. In a stored block this makes the whole block invalid.
     #[error("the identifier header does not parse")]
     MalformedIdentifierHeader,
-    /// Nobody in the consenter mapping has this id, or nobody whose identity can be read.
+    /// The consenter mapping has no entry with this id and a readable identity.
     #[error("there is no consenter {0} with a readable identity")]
     UnknownConsenter(u32),
     /// The creator cannot be read.
     #[error("the signer's identity is not accepted: {0}")]
     Identity(#[from] IdentityError),
-    /// The signature value.
+    /// The signature value does not verify.
     #[error(transparent)]
     Signature(#[from] SignatureError),
 }
@@ -39,10 +39,10 @@ impl Reject {
 /// Why a peer refuses a block.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BlockReject {
-    /// No header.
+    /// The block has no header.
     #[error("the block has no header")]
     NoHeader,
-    /// Not the next number.
+    /// The block does not have the next number of the chain.
     #[error("block number {actual} where {expected} is expected")]
     WrongNumber {
         /// The next number of the chain.
@@ -50,62 +50,62 @@ pub enum BlockReject {
         /// The number in the header.
         actual: u64,
     },
-    /// Not linked to the previous header.
+    /// The previous hash is not the hash of the previous header.
     #[error("block {number}: the previous hash is not the hash of the previous header")]
     WrongPreviousHash {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
     },
-    /// Fewer metadata slots than there are meanings.
+    /// The metadata has fewer than [`SLOT_COUNT`] slots.
     #[error("block {number}: {count} metadata slots, {SLOT_COUNT} are needed")]
     TooFewSlots {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
         /// Slots present; none without metadata.
         count: usize,
     },
-    /// The data.
+    /// The entries are not well formed.
     #[error("block {number}: {why}")]
     Data {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
-        /// What is wrong with it.
+        /// Why the entries are rejected.
         why: DataError,
     },
-    /// Data and header do not belong together.
+    /// The data hash in the header does not match the data.
     #[error("block {number}: the data hash in the header is not the hash of the data")]
     WrongDataHash {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
     },
     /// The slot SIGNATURES does not parse.
     #[error("block {number}: the signatures in the metadata do not parse")]
     MalformedSignatures {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
     },
-    /// More signatures than anybody needs.
+    /// The block has more than [`BLOCK_SIGNATURES_MAX`] signatures.
     #[error("block {number}: {count} signatures are more than {BLOCK_SIGNATURES_MAX}")]
     TooManySignatures {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
-        /// How many.
+        /// The number of signatures in the block.
         count: usize,
     },
-    /// A signature that spoils the block.
+    /// One signature invalidates the whole block; see [`Reject::spoils_block`].
     #[error("block {number}: signature {index}: {why}")]
     Signature {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
         /// Position among the signatures, from zero.
         index: usize,
-        /// What is wrong with it.
+        /// Why the signature is rejected.
         why: Reject,
     },
-    /// Too few good signatures, or not those that the policy asks for.
+    /// The valid signatures do not satisfy the BlockValidation policy.
     #[error("block {number}: the signatures do not satisfy the BlockValidation policy")]
     PolicyNotSatisfied {
-        /// The block.
+        /// The number of the rejected block.
         number: u64,
     },
 }

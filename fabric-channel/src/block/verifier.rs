@@ -1,12 +1,14 @@
-//! Verifying blocks and block signatures exactly as a Fabric v3 peer does.
+//! Verification of blocks, exactly as a Fabric v3 peer does it.
 //!
 //! One verifier belongs to one configuration: the block after a configuration block needs the verifier of that
-//! configuration, while the configuration block itself is verified under the old one (contract §2.6). A verifier is
-//! a value without state, so it may be shared by threads.
+//! configuration, while the configuration block itself is verified under the old one
+//! (docs/fabric-contract.md#block-validation-policy). A verifier is a value without state, so it may be shared by
+//! threads.
 //!
 //! A *collector* gets signatures one by one: [`BlockVerifier::verify_signature`] for each, then
-//! [`crate::BlockPolicy::is_satisfied`]. A *receiver* of whole blocks uses [`BlockVerifier::verify_block`]. Both
-//! end in the same policy evaluation. Contract §3.3, §3.5, §3.6.
+//! [`crate::BlockPolicy::is_satisfied`]. A *receiver* of whole blocks uses [`BlockVerifier::verify_block`]. Both end in
+//! the same policy evaluation. See docs/fabric-contract.md#block-signatures, docs/fabric-contract.md#block-verification
+//! and docs/fabric-contract.md#envelope-encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -145,8 +147,8 @@ impl BlockVerifier {
             let count = signatures.len();
             return Err(BlockReject::TooManySignatures { number, count });
         }
-        // An unreadable header spoils the block even behind a sufficient set, so all are looked at before any is
-        // verified.
+        // An unreadable header invalidates the block even after a sufficient set of signatures, so all headers are
+        // parsed before any signature is verified.
         for (index, signature) in signatures.iter().enumerate() {
             self.check_signer_header(signature).map_err(|why| BlockReject::Signature { number, index, why })?;
         }
@@ -157,8 +159,7 @@ impl BlockVerifier {
         Ok(())
     }
 
-    /// The signers whose signatures are good. Repeating the signature of an accepted signer costs no second
-    /// verification.
+    /// The signers whose signatures verify. Repeating the signature of an accepted signer costs no second verification.
     fn distinct_signers(
         &self,
         header_der: &[u8],

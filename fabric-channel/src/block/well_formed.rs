@@ -2,7 +2,7 @@
 //!
 //! This is the verifier's view, for blocks that exist already, wherever they come from. What may be *ordered* is
 //! narrower and decided by [`fabric_proto::canonical`]: unknown fields at the end pass here because peers let them
-//! pass, but are never put into a block. Contract §3.6, Appendix C 10.
+//! pass, but are never put into a block. See docs/fabric-contract.md#envelope-encoding.
 
 use bytes::Bytes;
 use fabric_proto::wire;
@@ -15,12 +15,12 @@ pub enum DataError {
     /// A block without entries.
     #[error("the block holds no envelopes")]
     Empty,
-    /// One of the entries.
+    /// One entry is not well formed.
     #[error("envelope {index} {why}")]
     Entry {
         /// Position in the block, from zero.
         index: usize,
-        /// What is wrong with it.
+        /// Why the entry is rejected.
         why: EntryError,
     },
 }
@@ -129,7 +129,7 @@ mod tests {
             (b"\x12\x01s\x0a\x01p", EntryError::NotCanonical),
             (b"\x18\x05\x0a\x01p\x12\x01s", EntryError::NotCanonical),
             (b"\x0a\x81\x00p\x12\x01s", EntryError::TrailingBytes(1)),
-            // The tag of a kept field is written anew.
+            // The tag of a kept field is re-encoded.
             (b"\x0a\x01p\x12\x01s\x98\x00\x05", EntryError::TrailingBytes(1)),
             (b"\x0a\x01q\x0a\x01p\x12\x01s", EntryError::TrailingBytes(3)),
             (b"\x0a\x05p", EntryError::Malformed),

@@ -2,7 +2,7 @@
 //!
 //! They are written for Fabric's own BFT library; an ordering service may map the timeouts to its own, but has to
 //! understand and keep them. Durations that do not parse, or are not positive, are refused here because they halt a
-//! Fabric chain. Contract §9.1, Appendix C 1.
+//! Fabric chain. See docs/fabric-contract.md#bft-options.
 
 use std::time::Duration;
 
@@ -17,52 +17,52 @@ use crate::config::go_duration::{self, DurationError};
 /// `smartbft.Options`. Counts and sizes of zero mean the default of the reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BftOptions {
-    /// Requests in a batch.
+    /// Maximum number of requests in a batch.
     pub request_batch_max_count: u64,
-    /// Bytes in a batch.
+    /// Maximum size of a batch in bytes.
     pub request_batch_max_bytes: u64,
     /// How long a batch may fill.
     pub request_batch_max_interval: Duration,
-    /// Messages waiting at a node.
+    /// Capacity of a node's queue of incoming messages.
     pub incoming_message_buffer_size: u64,
-    /// Requests waiting at a node.
+    /// Capacity of a node's pool of pending requests.
     pub request_pool_size: u64,
-    /// After this a request is forwarded to the leader.
+    /// Time after which a pending request is forwarded to the leader.
     pub request_forward_timeout: Duration,
-    /// After this the leader is complained about.
+    /// Time after which a pending request causes a complaint about the leader.
     pub request_complain_timeout: Duration,
-    /// After this a request is forgotten.
+    /// Time after which a pending request is dropped.
     pub request_auto_remove_timeout: Duration,
-    /// Bytes in one request.
+    /// Maximum size of one request in bytes.
     pub request_max_bytes: u64,
-    /// Interval of repeated complaints.
+    /// Interval at which view change messages are resent.
     pub view_change_resend_interval: Duration,
-    /// How long a change of leader may take.
+    /// How long a view change may take.
     pub view_change_timeout: Duration,
-    /// Silence after which a leader is complained about.
+    /// Time without a heartbeat after which a node complains about the leader.
     pub leader_heartbeat_timeout: Duration,
-    /// Heartbeats per timeout.
+    /// Number of heartbeats that the leader sends per timeout.
     pub leader_heartbeat_count: u64,
-    /// How long answers about the state of others are collected.
+    /// How long a node collects the state of the others.
     pub collect_timeout: Duration,
-    /// Ask others for blocks at start.
+    /// Whether a node fetches blocks from the others at start.
     pub sync_on_start: bool,
-    /// Change the leader with fewer complaints.
+    /// Whether a view change starts after fewer complaints.
     pub speed_up_view_change: bool,
-    /// Whether leaders take turns.
+    /// Whether the leader rotates.
     pub leader_rotation: LeaderRotation,
-    /// Decisions before the next leader's turn.
+    /// Number of decisions after which the leader rotates.
     pub decisions_per_leader: u64,
 }
 
-/// Whether leaders take turns.
+/// Whether the leader rotates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaderRotation {
-    /// Not said; read as off.
+    /// Not set; treated as off.
     Unspecified,
-    /// Leaders stay.
+    /// The leader does not rotate.
     Off,
-    /// Leaders take turns; Fabric refuses it.
+    /// The leader rotates; Fabric refuses this.
     On,
 }
 
@@ -72,15 +72,15 @@ pub enum BftOptionsError {
     /// Not an `Options` message.
     #[error("the metadata does not parse as BFT options")]
     Malformed,
-    /// A duration.
+    /// An option is not a positive duration.
     #[error("option {name}: {why}")]
     Duration {
         /// Name of the option.
         name: &'static str,
-        /// What is wrong with it.
+        /// Why the duration is refused.
         why: DurationError,
     },
-    /// A rotation that is not known.
+    /// `leader_rotation` has an unknown value.
     #[error("option leader_rotation: value {0} is not known")]
     Rotation(i32),
 }
@@ -88,15 +88,15 @@ pub enum BftOptionsError {
 /// Options with which a Fabric orderer would not start.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OptionsFlaw {
-    /// A duration.
+    /// An option is not a positive duration.
     #[error("option {name}: {why}")]
     Duration {
         /// Name of the option.
         name: &'static str,
-        /// What is wrong with it.
+        /// Why the duration is refused.
         why: DurationError,
     },
-    /// A count or size.
+    /// A count or size is zero.
     #[error("option {0} must not be 0")]
     Zero(&'static str),
     /// Two options that contradict each other.
@@ -112,7 +112,7 @@ pub enum OptionsFlaw {
     BatchTooSmall,
 }
 
-/// The checks that a Fabric orderer makes of options before it starts with them.
+/// The checks that a Fabric orderer applies to the options at start.
 pub(crate) fn check_like_fabric(options: &Options) -> Result<(), OptionsFlaw> {
     let duration = |name: &'static str, text: &str| {
         go_duration::parse_positive(text).map_err(|why| OptionsFlaw::Duration { name, why })

@@ -1,9 +1,10 @@
-//! A channel configuration that every peer and orderer accepts as valid, taken apart.
+//! Fabric's configuration bundle: a parsed channel configuration that every peer and orderer accepts.
 //!
-//! The rules here are those by which Fabric builds its configuration bundle, no more and no fewer: a configuration
-//! that peers accept has to be accepted, and one that they refuse must never be ordered. What an *orderer* needs
-//! beyond that (known capabilities, a consenter set, options that parse) is in `config.rs`, and which configuration
-//! may follow which in `config_change.rs`. Contract §2.7, Appendix C 13.
+//! The rules here are those by which Fabric builds its configuration bundle, no more and no fewer: a configuration that
+//! peers accept has to be accepted, and one that they refuse must never be ordered. What an *orderer* needs beyond that
+//! (known capabilities, a consenter set, options that parse) is in `channel_config.rs`, and which configuration may
+//! follow which in `update/config_change.rs`. See docs/fabric-contract.md#valid-configurations and
+//! docs/fabric-contract.md#channel-msps.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ pub struct ApplicationGroup {
 }
 
 impl Bundle {
-    /// Takes a configuration apart that has no fields but known ones.
+    /// Parses and validates a configuration without unknown fields.
     ///
     /// # Errors
     /// [`BundleError`], the first rule that is broken.
@@ -62,7 +63,7 @@ impl Bundle {
         Self::build(channel_id, ConfigTree::from(config), config.clone())
     }
 
-    /// Takes a configuration apart, and keeps what of it is not known for the updates to come.
+    /// Parses and validates a configuration, keeping its unknown fields for later updates.
     ///
     /// # Errors
     /// [`BundleError`], the first rule that is broken.
@@ -112,7 +113,7 @@ impl Bundle {
         })
     }
 
-    /// The channel.
+    /// The name of the channel that this configuration belongs to.
     #[must_use]
     pub fn channel_id(&self) -> &ChannelId {
         &self.channel_id
@@ -130,7 +131,7 @@ impl Bundle {
         &self.tree
     }
 
-    /// The configuration as it was read, its known fields.
+    /// The configuration as a generated message, without unknown fields.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
@@ -160,7 +161,7 @@ impl Bundle {
         self.orderer.as_ref()
     }
 
-    /// The application group.
+    /// The group `/Channel/Application`, if there is one.
     #[must_use]
     pub fn application(&self) -> Option<&ApplicationGroup> {
         self.application.as_ref()
@@ -176,7 +177,7 @@ impl Bundle {
         &self.msps
     }
 
-    /// All policies.
+    /// The compiled policies of all groups.
     #[must_use]
     pub fn policies(&self) -> &PolicyTree {
         &self.policies
@@ -201,7 +202,7 @@ fn read_application(group: &ConfigGroup, msps: &mut Msps) -> Result<ApplicationG
     Ok(ApplicationGroup { capabilities, organizations })
 }
 
-/// Kept valid, and its organizations' MSPs are known.
+/// Validates the group Consortiums and adds the MSPs of its organizations.
 fn read_consortiums(group: &ConfigGroup, msps: &mut Msps) -> Result<Consortiums, BundleError> {
     let mut consortiums = Consortiums::new();
     for (name, consortium) in &group.groups {
@@ -244,7 +245,8 @@ fn read_orderer_addresses(
     Ok(addresses)
 }
 
-/// Orderers must be able to refuse what they do not know before anybody else may demand capabilities.
+/// The orderer group needs capabilities before any other group may have them, so that orderers can refuse what they do
+/// not support.
 fn check_capability_order(root: &ConfigGroup) -> Result<(), BundleError> {
     let has_capabilities = |group: &ConfigGroup| group.values.contains_key("Capabilities");
     let Some(orderer) = root.groups.get("Orderer") else {
@@ -262,7 +264,7 @@ fn check_capability_order(root: &ConfigGroup) -> Result<(), BundleError> {
     Ok(())
 }
 
-/// All names of groups, values and policies in the tree.
+/// Checks the names of all groups, values and policies in the tree.
 fn check_names(path: &str, group: &ConfigGroup, depth: usize) -> Result<(), BundleError> {
     if depth > GROUP_DEPTH_MAX {
         return Err(BundleError::TooDeep { path: path.to_owned() });

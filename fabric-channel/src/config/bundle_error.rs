@@ -11,10 +11,10 @@ use crate::policy::tree::PolicyTreeError;
 /// Why a configuration is not valid. Every text names the element and what is wrong with it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BundleError {
-    /// The channel name.
+    /// The channel name is illegal.
     #[error("channel name: {0}")]
     ChannelId(#[from] ChannelIdError),
-    /// No configuration tree.
+    /// The configuration has no channel group.
     #[error("the configuration has no channel group")]
     NoChannelGroup,
     /// A group, value or policy with a name outside of `[a-zA-Z0-9.-]`, or longer than 249 characters.
@@ -22,10 +22,10 @@ pub enum BundleError {
     IllegalName {
         /// Path of the group that holds the element.
         path: String,
-        /// The name.
+        /// The illegal name.
         key: String,
     },
-    /// Nested too deeply.
+    /// Groups are nested deeper than the limit.
     #[error("{path} lies deeper than {GROUP_DEPTH_MAX} groups")]
     TooDeep {
         /// Path of the group.
@@ -34,7 +34,7 @@ pub enum BundleError {
     /// Channel or application capabilities without orderer capabilities.
     #[error("/Channel/Orderer needs a Capabilities value before {0} may have one")]
     CapabilitiesWithoutOrderer(&'static str),
-    /// A value that the group does not know.
+    /// A value whose key is not allowed in its group.
     #[error("{path}: unexpected value {key:?}")]
     UnexpectedKey {
         /// Path of the group.
@@ -49,7 +49,7 @@ pub enum BundleError {
         path: String,
         /// The key of the value.
         key: String,
-        /// What the decoder says.
+        /// The decoder's error.
         why: String,
     },
     /// A group below the root other than Application, Orderer and Consortiums.
@@ -75,25 +75,25 @@ pub enum BundleError {
         "/Channel/OrdererAddresses: not allowed with capability V3_0, use the Endpoints of each orderer organization"
     )]
     GlobalOrdererAddresses,
-    /// Endpoints before they existed.
+    /// An organization has endpoints without channel capability V1_4_2 or later.
     #[error("{path}: Endpoints need channel capability V1_4_2 or later")]
     EndpointsWithoutCapability {
         /// Path of the organization.
         path: String,
     },
-    /// V3_0 without endpoints.
+    /// An orderer organization has no endpoints, which V3_0 requires.
     #[error("{path}: Endpoints are missing, which channel capability V3_0 demands")]
     NoEndpoints {
         /// Path of the organization.
         path: String,
     },
-    /// Access control lists before they existed.
+    /// There are access control lists without application capability V1_2 or later.
     #[error("/Channel/Application/ACLs: need application capability V1_2 or later")]
     AclsWithoutCapability,
     /// A batch size of zero.
     #[error("/Channel/Orderer/BatchSize: {0} must not be 0")]
     BatchSizeZero(&'static str),
-    /// Contradicting batch sizes.
+    /// The preferred batch size is above the absolute one.
     #[error(
         "/Channel/Orderer/BatchSize: preferred_max_bytes {preferred} is greater than absolute_max_bytes {absolute}"
     )]
@@ -103,18 +103,18 @@ pub enum BundleError {
         /// The absolute limit in bytes.
         absolute: u32,
     },
-    /// The batch timeout is no positive duration.
+    /// The batch timeout is not a positive duration.
     #[error("/Channel/Orderer/BatchTimeout: {0}")]
     BatchTimeout(DurationError),
-    /// The MSP of an organization.
+    /// The MSP of an organization cannot be set up.
     #[error("{path}: {why}")]
     Msp {
         /// Path of the organization.
         path: String,
-        /// What is wrong with it.
+        /// Why the MSP is refused.
         why: MspsError,
     },
-    /// The policies.
+    /// The policies do not compile.
     #[error(transparent)]
     Policies(#[from] PolicyTreeError),
 }

@@ -1,7 +1,8 @@
 //! Capabilities: names that say which behaviour a channel's members have agreed on.
 //!
-//! A name that is not known here means that somebody may rely on rules we do not follow, so an orderer refuses the
-//! channel (contract §2.7); whether a *bundle* is valid does not depend on it, because Fabric separates the two.
+//! An unknown name means that members may rely on rules that this service does not implement, so an orderer refuses the
+//! channel (docs/fabric-contract.md#valid-configurations). The validity of a *bundle* does not depend on it, because
+//! Fabric separates the two.
 
 use std::collections::BTreeSet;
 
@@ -26,18 +27,18 @@ impl ChannelCapabilities {
         Self(message.capabilities.into_keys().collect())
     }
 
-    /// The names, in order.
+    /// The capability names in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 
-    /// The first name that is not known.
+    /// The first capability that this service does not support.
     #[must_use]
     pub fn unknown(&self) -> Option<&str> {
         first_unknown(&self.0, &["V1_1", "V1_3", "V1_4_2", "V1_4_3", "V2_0", "V3_0"])
     }
 
-    /// The MSP behaviour that these capabilities ask for.
+    /// The MSP behaviour that these capabilities select.
     #[must_use]
     pub fn msp_version(&self) -> MspVersion {
         if self.0.contains("V3_0") {
@@ -77,12 +78,12 @@ impl OrdererCapabilities {
         Self(message.capabilities.into_keys().collect())
     }
 
-    /// The names, in order.
+    /// The capability names in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 
-    /// The first name that is not known.
+    /// The first capability that this service does not support.
     #[must_use]
     pub fn unknown(&self) -> Option<&str> {
         first_unknown(&self.0, &["V1_1", "V1_4_2", "V2_0"])
@@ -105,7 +106,7 @@ impl ApplicationCapabilities {
         Self(message.capabilities.into_keys().collect())
     }
 
-    /// The names, in order.
+    /// The capability names in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }

@@ -1,8 +1,9 @@
 //! What an orderer needs to know of a channel, in typed values.
 //!
-//! Adds to [`Bundle`] the conditions under which this service can order a channel: capabilities it knows, a
-//! consensus type it can stand in for, options that parse, a consenter set without ambiguity, a BlockValidation
-//! policy. Contract §2.7, §9.1, §9.2.
+//! Adds to [`Bundle`] the conditions under which this service can order a channel: capabilities it knows, a consensus
+//! type it supports, options that parse, a consenter set without ambiguity, a BlockValidation policy. See
+//! docs/fabric-contract.md#valid-configurations, docs/fabric-contract.md#bft-options and
+//! docs/fabric-contract.md#bft-consenters.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -32,19 +33,19 @@ pub struct ChannelConfig {
     state: ConsensusState,
     consenters: Vec<Consenter>,
     block_policy: BlockPolicy,
-    /// The configuration that was found to follow this one, and the digest of the CONFIG envelope that brings it.
+    /// Cache of the next configuration, with the digest of the CONFIG envelope that leads to it.
     successor: Arc<OnceLock<([u8; 32], Arc<Self>)>>,
 }
 
-/// How the channel says that it is ordered.
+/// The consensus type in the configuration, with its metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ConsensusType {
     /// Type `BFT`, Fabric v3.
     Bft {
-        /// Its options.
+        /// The options in the consensus metadata.
         options: BftOptions,
     },
-    /// Type `etcdraft`: on v2.5 networks the only type that peers take, whoever orders.
+    /// Type `etcdraft`: the only type that peers of v2.5 networks accept, whichever service orders.
     EtcdRaft {
         /// Its consenters and options, as written.
         metadata: ConfigMetadata,
@@ -54,9 +55,9 @@ pub enum ConsensusType {
 /// Whether ordinary envelopes are ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConsensusState {
-    /// Yes.
+    /// All envelopes are ordered.
     Normal,
-    /// Only configuration updates by administrators.
+    /// Only configuration updates by administrators are ordered.
     Maintenance,
 }
 
@@ -66,53 +67,53 @@ pub enum ConfigError {
     /// The block does not hold a configuration.
     #[error("not a configuration block: {0}")]
     NotAConfigBlock(String),
-    /// Not valid for anybody.
+    /// The configuration is invalid for every peer and orderer.
     #[error(transparent)]
     Bundle(#[from] BundleError),
-    /// No orderer group.
+    /// The configuration has no orderer group.
     #[error("/Channel/Orderer is missing")]
     NoOrdererGroup,
-    /// A capability that is not known here.
+    /// A capability that this service does not support.
     #[error("{group}/Capabilities: capability {name:?} is not supported")]
     UnknownCapability {
-        /// The group.
+        /// Path of the group that has the capability.
         group: &'static str,
-        /// The capability.
+        /// Name of the unsupported capability.
         name: String,
     },
     /// A type other than BFT and etcdraft.
     #[error("/Channel/Orderer/ConsensusType: type {0:?} is not supported, only \"BFT\" and \"etcdraft\" are")]
     UnknownConsensusType(String),
-    /// BFT came with V3_0.
+    /// Type BFT without channel capability V3_0.
     #[error("/Channel/Orderer/ConsensusType: type BFT needs channel capability V3_0")]
     BftWithoutCapability,
-    /// The mapping came with V3_0; peers before it stop at the unknown value.
+    /// A consenter mapping without channel capability V3_0; older peers stop at the unknown value.
     #[error("/Channel/Orderer/Orderers: needs channel capability V3_0")]
     MappingWithoutCapability,
     /// A state other than normal and maintenance.
     #[error("/Channel/Orderer/ConsensusType: state {0} is not known")]
     UnknownState(i32),
-    /// The BFT options.
+    /// The BFT options are invalid.
     #[error("/Channel/Orderer/ConsensusType: {0}")]
     BftOptions(#[from] BftOptionsError),
-    /// The etcdraft metadata.
+    /// The etcdraft metadata does not parse.
     #[error("/Channel/Orderer/ConsensusType: the metadata does not parse as etcdraft metadata")]
     RaftMetadata,
-    /// The consenters.
+    /// The consenter set is invalid.
     #[error("{path}: {why}")]
     Consenters {
-        /// Where they stand.
+        /// Path of the value that lists the consenters.
         path: &'static str,
-        /// What is wrong with them.
+        /// Why the set is refused.
         why: ConsentersError,
     },
-    /// Nobody could verify a block.
+    /// There is no BlockValidation policy, so no block could be verified.
     #[error("/Channel/Orderer: policy BlockValidation is missing")]
     NoBlockValidation,
 }
 
 impl ChannelConfig {
-    /// Reads the configuration out of a configuration block. Signatures are not looked at.
+    /// Reads the configuration out of a configuration block. Signatures are not verified.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -120,7 +121,7 @@ impl ChannelConfig {
         Self::from_bundle(bundle_of(block)?)
     }
 
-    /// Reads a configuration.
+    /// Parses and validates a `Config` message.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -153,13 +154,14 @@ impl ChannelConfig {
         })
     }
 
-    /// What this CONFIG envelope is known to lead to. It is judged more than once, by whoever takes it in and at its turn,
-    /// and each time the same comes of it.
+    /// The cached result of the CONFIG envelope with this digest. An envelope is validated at admission and again at
+    /// its turn in the order, with the same result.
     pub(crate) fn known_successor(&self, envelope: &[u8; 32]) -> Option<Arc<Self>> {
         self.successor.get().filter(|(known, _)| known == envelope).map(|(_, next)| Arc::clone(next))
     }
 
-    /// The same of a later configuration, if it is known how this one leads there.
+    /// The configuration that the CONFIG envelope with this digest leads to, if it is in the cached chain of successors
+    /// of this one.
     #[must_use]
     pub fn known_descendant(&self, envelope: &[u8; 32]) -> Option<Arc<Self>> {
         let mut known = self.successor.get();
@@ -172,18 +174,18 @@ impl ChannelConfig {
         None
     }
 
-    /// Keeps the first one: a configuration rarely has two.
+    /// Caches a successor. Keeps the first one: a configuration rarely has two.
     pub(crate) fn remember_successor(&self, envelope: [u8; 32], next: &Arc<Self>) {
         self.successor.get_or_init(|| (envelope, Arc::clone(next)));
     }
 
-    /// Everything else about the configuration.
+    /// The underlying bundle, with all that is not specific to ordering.
     #[must_use]
     pub fn bundle(&self) -> &Arc<Bundle> {
         &self.bundle
     }
 
-    /// The channel.
+    /// The name of the channel that this configuration belongs to.
     #[must_use]
     pub fn channel_id(&self) -> &ChannelId {
         self.bundle.channel_id()
@@ -195,7 +197,7 @@ impl ChannelConfig {
         self.bundle.sequence()
     }
 
-    /// The cutting rules.
+    /// The limits by which blocks are cut.
     #[must_use]
     pub fn batch_size(&self) -> BatchSize {
         self.orderer.batch_size
@@ -213,7 +215,7 @@ impl ChannelConfig {
         &self.consensus
     }
 
-    /// Normal or maintenance.
+    /// Whether the channel is in normal operation or in maintenance.
     #[must_use]
     pub fn state(&self) -> ConsensusState {
         self.state
@@ -272,8 +274,8 @@ impl ChannelConfig {
         self.bundle.capabilities().has_bft()
     }
 
-    /// True if BlockValidation is exactly the policy derived from the consenter mapping, which Fabric demands of
-    /// every update of a BFT channel (contract §2.6). False on other types.
+    /// True if BlockValidation is exactly the policy derived from the consenter mapping, which Fabric requires of every
+    /// update of a BFT channel (docs/fabric-contract.md#block-validation-policy). False on other types.
     #[must_use]
     pub fn has_derived_block_policy(&self) -> bool {
         let Some(mapping) = &self.orderer.consenter_mapping else {
@@ -293,7 +295,7 @@ impl ChannelConfig {
     }
 }
 
-/// Compares two signature policies by meaning of their bytes, not by their spelling.
+/// Compares two signature policies by their decoded content, not by their encoding.
 fn is_same_signature_policy(left: &fabric_proto::common::Policy, right: &fabric_proto::common::Policy) -> bool {
     let decode = |message: &fabric_proto::common::Policy| {
         go::decode::<fabric_proto::common::SignaturePolicyEnvelope>(message.value.clone()).ok()
@@ -304,7 +306,7 @@ fn is_same_signature_policy(left: &fabric_proto::common::Policy, right: &fabric_
         && decode(left).is_some_and(|policy| Some(policy) == decode(right))
 }
 
-/// What anybody would accept of the configuration in a configuration block.
+/// The bundle in a configuration block, without the checks that are specific to ordering.
 pub(crate) fn bundle_of(block: &Block) -> Result<Bundle, ConfigError> {
     let [entry] = block.entries() else {
         let count = block.entries().len();

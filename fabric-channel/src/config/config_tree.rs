@@ -1,12 +1,12 @@
 //! The configuration tree of a channel, kept without loss.
 //!
-//! The generated messages drop fields that they do not know. A configuration update may carry such fields, peers
-//! keep them, and peers compare them when they recompute the update: a service that lost one field would order a
-//! configuration on which every peer stops. So updates work on this tree, which knows the fields of its messages,
-//! keeps all others, and tells an absent policy from an empty one. Contract §2.4 step 9.
+//! The generated messages drop fields that they do not know. A configuration update may carry such fields, peers keep
+//! them, and peers compare them when they recompute the update: a service that lost one field would order a
+//! configuration on which every peer stops. So updates work on this tree, which knows the fields of its messages, keeps
+//! all others, and tells an absent policy from an empty one. See docs/fabric-contract.md#unknown-fields.
 //!
-//! Encoding is canonical: equal trees that came by the same way give equal bytes on every replica. It is the
-//! deterministic form of Go's encoder (fields by number, maps sorted by key, unknown fields last).
+//! Encoding is canonical: equal trees with the same history give equal bytes on every replica. It is the deterministic
+//! form of Go's encoder (fields by number, maps sorted by key, unknown fields last).
 
 mod convert;
 mod decode;
@@ -23,8 +23,8 @@ use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
 pub(crate) use decode::{Decoder, read_text};
 pub use unknown::UnknownFields;
 
-/// The message `Config`: a whole configuration and how many updates led to it. Fields of this outermost message that
-/// are not known are not kept; nobody compares them, and no update carries them on.
+/// The message `Config`: a whole configuration and how many updates led to it. Unknown fields of this outermost message
+/// are dropped; peers do not compare them, and no update preserves them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigTree {
     /// How many updates led here.
@@ -33,7 +33,7 @@ pub struct ConfigTree {
     pub root: Option<Group>,
 }
 
-/// An inner node.
+/// The message `ConfigGroup`: an inner node of the tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Group {
     /// Grows with each change of the group's own members, not of what they contain.
@@ -46,7 +46,7 @@ pub struct Group {
     pub policies: BTreeMap<String, PolicyEntry>,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// What else the message held.
+    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -59,7 +59,7 @@ pub struct Value {
     pub value: Bytes,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// What else the message held.
+    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -68,11 +68,11 @@ pub struct Value {
 pub struct PolicyEntry {
     /// Grows with each change.
     pub version: u64,
-    /// The policy. Absent and empty are different.
+    /// The policy, if present. An absent policy differs from an empty one.
     pub policy: Option<PolicyBody>,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// What else the message held.
+    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -83,20 +83,20 @@ pub struct PolicyBody {
     pub kind: i32,
     /// A marshalled message chosen by the kind, never re-encoded.
     pub value: Bytes,
-    /// What else the message held.
+    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
-/// Why bytes are no configuration tree.
+/// Why bytes are not a configuration tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TreeError {
-    /// Not protobuf.
+    /// The bytes are not valid protobuf.
     #[error("the bytes do not parse")]
     Malformed,
-    /// A text with other bytes than UTF-8.
+    /// A string field is not valid UTF-8.
     #[error("a text is not valid UTF-8")]
     NotText,
-    /// Nested too deeply.
+    /// Groups are nested deeper than the limit.
     #[error("groups are nested deeper than {GROUP_DEPTH_MAX} levels")]
     TooDeep,
     /// Too many groups, values and policies.

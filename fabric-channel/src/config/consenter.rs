@@ -1,8 +1,9 @@
-//! The replicas of a channel as its configuration writes them.
+//! The consenters (replicas) that a configuration lists.
 //!
-//! Two sources, one list: the `Orderers` mapping of type BFT, which carries ids and identities, and the metadata of
-//! type etcdraft, which carries TLS certificates only and whose members are numbered from 1 in order. Sorted by id;
-//! ids are unique and not zero. Contract §9.2, §0.2.
+//! They come from one of two sources: the `Orderers` mapping of type BFT, which carries ids and identities, and the
+//! metadata of type etcdraft, which carries TLS certificates only and whose members are numbered from 1 in order. The
+//! list is sorted by id; ids are unique and not zero. See docs/fabric-contract.md#bft-consenters and
+//! docs/fabric-contract.md#channel-types.
 
 use std::collections::BTreeMap;
 
@@ -22,49 +23,49 @@ use crate::x509::error::CertificateError;
 pub struct Consenter {
     /// Its number in the channel, from the mapping (BFT) or its position counted from 1 (etcdraft).
     pub id: u32,
-    /// Host of its address for other replicas.
+    /// The host at which other replicas reach it.
     pub host: String,
-    /// Port of its address for other replicas.
+    /// The port at which other replicas reach it.
     pub port: u16,
     /// Its organization's MSP; on etcdraft the one whose TLS authorities issued its server certificate, if there is
     /// one.
     pub msp_id: Option<String>,
     /// Its signing identity, only on type BFT.
     pub identity: Option<ConsenterIdentity>,
-    /// Its TLS certificate when it connects.
+    /// The TLS certificate that it presents as a client.
     pub client_tls_cert: Certificate,
-    /// Its TLS certificate when it is connected to.
+    /// The TLS certificate that it presents as a server.
     pub server_tls_cert: Certificate,
 }
 
 /// The identity by which a consenter signs blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsenterIdentity {
-    /// The certificate.
+    /// The parsed signing certificate.
     pub certificate: Certificate,
-    /// The bytes of the configuration, which the BlockValidation policy repeats.
+    /// The PEM bytes as configured, which the BlockValidation policy repeats.
     pub pem: Bytes,
 }
 
 /// Why a consenter set is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConsentersError {
-    /// Nobody orders.
+    /// There are no consenters.
     #[error("there are no consenters")]
     Empty,
-    /// Too many.
+    /// There are more than [`CONSENTERS_MAX`] consenters.
     #[error("{0} consenters are more than {CONSENTERS_MAX}")]
     TooMany(usize),
-    /// Ids start at 1.
+    /// A consenter has id 0; ids start at 1.
     #[error("consenter at {address}: id 0 is not allowed")]
     ZeroId {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
     },
     /// Two consenters with one id.
     #[error("id {id} is used twice, by {first} and {second}")]
     RepeatedId {
-        /// The id.
+        /// The repeated id.
         id: u32,
         /// `host:port` of the first.
         first: String,
@@ -74,33 +75,33 @@ pub enum ConsentersError {
     /// A port outside of 1 to 65535.
     #[error("consenter {id}: port {port} is not a TCP port")]
     Port {
-        /// The consenter.
+        /// The id of the consenter.
         id: u32,
-        /// As configured.
+        /// The configured port.
         port: u32,
     },
-    /// No host.
+    /// A consenter has an empty host.
     #[error("consenter {id}: the host is empty")]
     NoHost {
-        /// The consenter.
+        /// The id of the consenter.
         id: u32,
     },
     /// An MSP that the channel does not have.
     #[error("consenter {id}: MSP {msp_id:?} is not defined on the channel")]
     UnknownMsp {
-        /// The consenter.
+        /// The id of the consenter.
         id: u32,
-        /// As configured.
+        /// The configured MSP ID.
         msp_id: String,
     },
-    /// A certificate.
+    /// A certificate of a consenter does not parse.
     #[error("consenter {id}: {what}: {why}")]
     Certificate {
-        /// The consenter.
+        /// The id of the consenter.
         id: u32,
-        /// Which certificate.
+        /// Which of its certificates: identity, client TLS or server TLS.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why the certificate does not parse.
         why: CertificateError,
     },
 }
@@ -116,7 +117,7 @@ impl Consenter {
         }
     }
 
-    /// `host:port`.
+    /// Its address for other replicas, `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)

@@ -1,4 +1,4 @@
-//! The data of a CONFIG payload: a whole configuration, and the update that led to it.
+//! The data of a CONFIG payload: a whole configuration with the update that led to it.
 
 use bytes::Bytes;
 use fabric_proto::canonical;
@@ -11,7 +11,7 @@ use crate::config::config_tree::{ConfigTree, Decoder, TreeError};
 /// The message `ConfigEnvelope`, its configuration kept without loss.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConfigContent {
-    /// The configuration; absent only in what nobody accepts.
+    /// The configuration; absent only in invalid transactions.
     pub config: Option<ConfigTree>,
     /// The CONFIG_UPDATE envelope that led to it; absent in block 0.
     pub last_update: Option<Envelope>,

@@ -1,8 +1,8 @@
 //! Reading the values of one configuration group.
 //!
-//! A group may hold only the keys its place in the tree allows, and each value is a message of a type fixed by its
-//! key. An absent value reads as the empty message, as in Fabric; whether that is acceptable is decided where the
-//! value is used. Contract §2.7.
+//! A group may hold only the keys its place in the tree allows, and each value is a message of a type fixed by its key.
+//! An absent value reads as the empty message, as in Fabric; whether that is acceptable is decided where the value is
+//! used. See docs/fabric-contract.md#valid-configurations.
 
 use bytes::Bytes;
 use fabric_proto::common::ConfigGroup;
@@ -54,7 +54,7 @@ impl<'a> GroupValues<'a> {
         })
     }
 
-    /// The value under `key` as it stands there, or nothing.
+    /// The encoded value under `key`; empty if it is absent.
     pub(crate) fn bytes(&self, key: &str) -> Bytes {
         self.group.values.get(key).map(|value| value.value.clone()).unwrap_or_default()
     }

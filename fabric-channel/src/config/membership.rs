@@ -1,7 +1,7 @@
-//! From consenters to what an ordering group and its connections need.
+//! The members of a channel's ordering group, derived from its consenters.
 //!
-//! Replicas recognise each other by pinned public keys, not by a certificate authority: a renewed certificate with
-//! the same key goes on working, a certificate that an authority issued to somebody else does not.
+//! Replicas recognise each other by pinned public keys, not by a certificate authority: a renewed certificate with the
+//! same key keeps working, and another certificate of the same authority does not.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::x509::certificate::Certificate;
 /// One member of an ordering group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
-    /// Consenter id.
+    /// The id of the consenter in the channel configuration.
     pub id: u32,
     /// `SubjectPublicKeyInfo` in DER of the key it is recognised by; see [`Consenter::pinned_key`].
     pub pinned_key: Bytes,
@@ -32,8 +32,8 @@ impl ChannelConfig {
         self.consenters().iter().find(|consenter| consenter.id == id)
     }
 
-    /// The consenter whose identity has this public key (`SubjectPublicKeyInfo` in DER). None on type etcdraft,
-    /// which knows no identities.
+    /// The consenter whose identity has this public key (`SubjectPublicKeyInfo` in DER). None on type etcdraft, which
+    /// has no identities.
     #[must_use]
     pub fn consenter_by_identity_key(&self, spki_der: &[u8]) -> Option<&Consenter> {
         self.consenters().iter().find(|consenter| {

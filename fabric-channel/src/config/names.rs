@@ -1,4 +1,4 @@
-//! Names of groups, values and policies, and the paths made of them.
+//! The syntax of names in a configuration tree.
 
 /// True for `[a-zA-Z0-9.-]+`, except `.` and `..`, of at most 249 characters.
 pub(crate) fn is_legal_name(name: &str) -> bool {
@@ -6,7 +6,7 @@ pub(crate) fn is_legal_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !matches!(name, "." | "..") && name.bytes().all(is_allowed)
 }
 
-/// The first part of a policy path, absolute or relative, that is no legal name.
+/// The first part of a policy path, absolute or relative, that is not a legal name.
 pub(crate) fn illegal_part(policy_path: &str) -> Option<&str> {
     policy_path.strip_prefix('/').unwrap_or(policy_path).split('/').find(|part| !is_legal_name(part))
 }

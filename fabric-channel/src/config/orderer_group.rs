@@ -1,6 +1,7 @@
 //! The group `/Channel/Orderer` as every peer and orderer accepts it.
 //!
-//! Consensus type and consenter mapping are kept as they stand: Fabric's bundle does not look into them. Contract §2.7.
+//! Consensus type and consenter mapping are kept unvalidated, as in Fabric's bundle. See
+//! docs/fabric-contract.md#valid-configurations.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::msp::manager::Msps;
 /// `absolute_max_bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchSize {
-    /// Envelopes in a block.
+    /// Maximum number of envelopes in a block.
     pub max_message_count: u32,
     /// Size in bytes above which an envelope is refused.
     pub absolute_max_bytes: u32,
@@ -31,7 +32,7 @@ pub struct BatchSize {
 /// One organization that runs orderers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrdererOrganization {
-    /// Its MSP.
+    /// The ID of its MSP.
     pub msp_id: String,
     /// Where clients reach its orderers, `host:port`.
     pub endpoints: Vec<String>,
@@ -80,7 +81,7 @@ impl OrdererGroup {
         &self.organizations
     }
 
-    /// The cutting rules.
+    /// The limits by which blocks are cut.
     #[must_use]
     pub fn batch_size(&self) -> BatchSize {
         self.batch_size
@@ -92,7 +93,7 @@ impl OrdererGroup {
         self.batch_timeout
     }
 
-    /// The consensus type with its metadata, not looked into.
+    /// The consensus type with its metadata, which is not parsed.
     #[must_use]
     pub fn consensus_type(&self) -> &ConsensusType {
         &self.consensus_type

@@ -6,10 +6,10 @@ use thiserror::Error;
 use super::{Unsatisfied, Unverified, is_in_maintenance};
 use crate::config::channel_config::ChannelConfig;
 
-/// Why somebody is given no blocks. Fabric's orderer answers FORBIDDEN to all of it.
+/// Why a Deliver request is refused. Fabric's orderer answers FORBIDDEN in every case.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReaderReject {
-    /// The channel does not say who may read.
+    /// The channel has no Readers policy at this path.
     #[error("could not find policy {0}")]
     NoReadersPolicy(&'static str),
     /// The creator of the request may not read: a wrong role, an unknown MSP, a bad or missing signature, all alike.
@@ -17,14 +17,14 @@ pub enum ReaderReject {
     NotAReader(Unsatisfied),
 }
 
-/// Judges who asks for blocks: the signature over the request, under `/Channel/Readers`, or under
-/// `/Channel/Orderer/Readers` in maintenance. No clock is looked at; see [`expires_at`]. Contract 1.4.
+/// Checks the signature of a Deliver request against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance.
+/// Expiry is not checked; see [`super::expires_at`]. See docs/fabric-contract.md#deliver.
 ///
 /// # Errors
 /// [`ReaderReject`].
 pub fn check_reader(config: &ChannelConfig, request: &Envelope) -> Result<(), ReaderReject> {
     let path = if is_in_maintenance(config) { MAINTENANCE_READERS } else { READERS };
-    // A header that cannot be read names nobody.
+    // An unreadable header is treated as an empty creator.
     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
     let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;
     let creator = config.msps().deserialise(creator).ok();

@@ -1,5 +1,4 @@
-//! The organizations of a new channel: their MSP definitions and the policies that configtxgen's sample profiles
-//! give them.
+//! The organizations of a new channel, with the policies that configtxgen's sample profiles give them.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ use crate::policy::builder::{n_out_of, signature_policy, signed_by};
 pub struct OrdererOrganizationProfile {
     /// Name of its group.
     pub name: String,
-    /// Its MSP.
+    /// The certificates of its MSP.
     pub msp: MspMaterial,
     /// Where clients and peers reach its orderers, `host:port`; at least one.
     pub endpoints: Vec<String>,
@@ -32,7 +31,7 @@ pub struct OrdererOrganizationProfile {
 pub struct ApplicationOrganizationProfile {
     /// Name of its group.
     pub name: String,
-    /// Its MSP.
+    /// The certificates of its MSP.
     pub msp: MspMaterial,
     /// Host and port of the peers that other organizations contact first.
     pub anchor_peers: Vec<(String, u16)>,
@@ -41,26 +40,26 @@ pub struct ApplicationOrganizationProfile {
 /// The certificates that define an MSP, all PEM.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MspMaterial {
-    /// The MSP ID.
+    /// The ID by which identities and policies name the MSP.
     pub msp_id: String,
     /// Root certificates; at least one.
     pub root_certs: Vec<Bytes>,
-    /// Intermediate certificates.
+    /// Certificates of intermediate authorities; may be empty.
     pub intermediate_certs: Vec<Bytes>,
     /// Certificates of administrators, beside those marked by an organizational unit.
     pub admins: Vec<Bytes>,
-    /// Revocation lists.
+    /// Certificate revocation lists; may be empty.
     pub revocation_lists: Vec<Bytes>,
     /// Root certificates for TLS.
     pub tls_root_certs: Vec<Bytes>,
     /// Intermediate certificates for TLS.
     pub tls_intermediate_certs: Vec<Bytes>,
-    /// The authority that vouches for the units `client`, `peer`, `admin` and `orderer`; without it there are no
-    /// node OUs.
+    /// The authority that certifies the units `client`, `peer`, `admin` and `orderer`; without it there are no node
+    /// OUs.
     pub node_ou_certifier: Option<Bytes>,
 }
 
-/// How many child groups an implicit meta policy asks for.
+/// How many child groups an implicit meta policy requires.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum MetaRule {
     Any,

@@ -1,8 +1,10 @@
 //! Making the genesis block of a BFT channel, tree for tree as Fabric's configtxgen makes it.
 //!
-//! Everything is an argument, time and nonce included, so equal arguments give equal blocks. The builder reads its
-//! own result back through [`ChannelConfig::from_block`]: what it returns is a channel that this service orders and
-//! peers join. Contract §0.4, §0.5, §3.2 (last paragraph), §9.1, §9.2.
+//! Everything is an argument, time and nonce included, so equal arguments give equal blocks. The builder reads its own
+//! result back through [`ChannelConfig::from_block`]: what it returns is a channel that this service orders and peers
+//! join. See docs/fabric-contract.md#block-validation-policy, docs/fabric-contract.md#quorum,
+//! docs/fabric-contract.md#block-metadata, docs/fabric-contract.md#bft-options and
+//! docs/fabric-contract.md#bft-consenters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +33,7 @@ use crate::policy::block_validation::derived_bft_policy;
 /// What a channel of type BFT starts with.
 #[derive(Debug, Clone)]
 pub struct GenesisProfile {
-    /// The channel.
+    /// The name of the new channel.
     pub channel_id: ChannelId,
     /// Capability of each group.
     pub capabilities: GenesisCapabilities,
@@ -41,7 +43,7 @@ pub struct GenesisProfile {
     pub application_organizations: Vec<ApplicationOrganizationProfile>,
     /// The replicas in the order in which the BlockValidation policy names them, usually by id.
     pub consenters: Vec<ConsenterProfile>,
-    /// The cutting rules.
+    /// The limits by which blocks are cut.
     pub batch_size: BatchSize,
     /// How long an envelope may wait for its block to fill; positive.
     pub batch_timeout: Duration,
@@ -52,11 +54,11 @@ pub struct GenesisProfile {
 /// One capability for each of the three groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GenesisCapabilities {
-    /// Of the channel; type BFT needs V3_0.
+    /// The channel capability; type BFT needs V3_0.
     pub channel: String,
-    /// Of the orderers.
+    /// The capability of the orderer group.
     pub orderer: String,
-    /// Of the peers.
+    /// The capability of the application group.
     pub application: String,
 }
 
@@ -67,22 +69,22 @@ impl Default for GenesisCapabilities {
     }
 }
 
-/// One replica.
+/// One consenter of a new channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsenterProfile {
     /// Unique, not zero, usually counted from 1.
     pub id: u32,
-    /// Where other replicas reach it.
+    /// The host at which other replicas reach it.
     pub host: String,
-    /// Where other replicas reach it.
+    /// The port at which other replicas reach it.
     pub port: u16,
     /// Its organization's MSP.
     pub msp_id: String,
     /// Its signing certificate, PEM.
     pub identity_pem: Bytes,
-    /// Its TLS certificate when it connects, PEM.
+    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Bytes,
-    /// Its TLS certificate when it is connected to, PEM.
+    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Bytes,
 }
 
@@ -216,7 +218,7 @@ impl GroupBuilder {
     }
 }
 
-/// Block 0 around a configuration: a CONFIG envelope nobody has signed, with a transaction id.
+/// Block 0 around a configuration: an unsigned CONFIG envelope with a transaction id.
 fn wrap(channel_id: &ChannelId, config: &Config, created_unix_s: i64, nonce: [u8; 24]) -> Block {
     let channel_header = ChannelHeader {
         r#type: HeaderType::Config.into(),
@@ -254,8 +256,8 @@ fn transaction_id(nonce: &[u8]) -> String {
     hash.as_ref().iter().map(|octet| format!("{octet:02x}")).collect()
 }
 
-/// One capability in the bytes that Fabric writes: the empty message under the name is spelled out, which an
-/// ordinary map encoder leaves away.
+/// One capability in the bytes that Fabric writes: the empty message under the name is encoded, which an ordinary map
+/// encoder omits.
 fn capability(name: &str) -> CapabilityMap {
     CapabilityMap {
         entries: vec![CapabilityEntry { name: name.to_owned(), capability: Some(fabric_proto::common::Capability {}) }],

@@ -29,7 +29,7 @@ pub(crate) enum SignatureAlgorithm {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hash {
-    /// Counts in revocation lists only.
+    /// Accepted in revocation lists only.
     Sha1,
     Sha256,
     Sha384,
@@ -64,7 +64,7 @@ impl Hash {
     }
 }
 
-/// Reads what is in the algorithm identifier of a certificate's signature. None if it is malformed.
+/// Parses the content of the algorithm identifier of a certificate's signature. None if it is malformed.
 pub(crate) fn signature_algorithm_of(identifier: &[u8]) -> Option<SignatureAlgorithm> {
     let mut identifier = Elements::new(identifier);
     Some(signature_algorithm(identifier.oid()?, optional_element(identifier)?))
@@ -106,7 +106,7 @@ pub(super) fn optional_element(mut elements: Elements<'_>) -> Option<Option<&[u8
     if elements.is_empty() { Some(None) } else { elements.any().map(|element| Some(element.raw)) }
 }
 
-/// One hash for message and mask, and a salt as long as it.
+/// The hash of RSA-PSS parameters. Message and mask must use the same hash, and the salt must be as long as its digest.
 fn pss_hash_of(parameters: &[u8]) -> Option<Hash> {
     let mut parameters = Elements::new(parameters).inside(der::SEQUENCE)?;
     let hash = hash_of(parameters.older_explicit(0xa0, der::SEQUENCE)??)?;
@@ -153,7 +153,7 @@ fn curve_of(parameters: &[u8]) -> Result<Curve, KeyError> {
 const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1];
 
-/// Of keys and signatures alike.
+/// The identifier of both Ed25519 keys and Ed25519 signatures.
 const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
 const P224: &[u8] = &[0x2b, 0x81, 4, 0, 33];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];

@@ -1,11 +1,12 @@
-//! The library's word on what tables say, and the end of the tables if both disagree.
+//! Cross-checks of table-based verification against the library (aws-lc-rs).
 //!
-//! The arithmetic with tables was compared with the library's in millions of cases. That no case was missed, nobody can show. So every refusal is
-//! asked for again, which costs those who sign wrongly and nobody else, and so is one acceptance in [`ACCEPTANCES_PER_CHECK`].
+//! The table arithmetic was compared with the library's in millions of cases, which does not prove it correct. So the
+//! library verifies again every rejected signature, which slows only senders of wrong signatures, and one accepted
+//! signature in [`ACCEPTANCES_PER_CHECK`]. The first disagreement disables the tables.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is known of the tables of a process.
+/// The counters of the cross-checks in one process.
 #[derive(Debug, Default)]
 pub(crate) struct CrossCheck {
     acceptances: AtomicU64,
@@ -17,14 +18,14 @@ impl CrossCheck {
         Self { acceptances: AtomicU64::new(0), disagreements: AtomicU64::new(0) }
     }
 
-    /// May tables be used?
+    /// True until the first disagreement.
     pub(crate) fn allows_tables(&self) -> bool {
         self.disagreements.load(Ordering::Relaxed) == 0
     }
 
-    /// The verdict that counts, where the tables say this and the library can be asked.
+    /// The final verdict on a signature for which the tables gave `is_good`.
     pub(crate) fn confirm(&self, is_good: bool, verify_by_library: impl FnOnce() -> bool) -> bool {
-        // Claims may have been made before the disagreement.
+        // Signatures may still be pending from before a disagreement.
         if is_good
             && self.allows_tables()
             && !self.acceptances.fetch_add(1, Ordering::Relaxed).is_multiple_of(ACCEPTANCES_PER_CHECK)
@@ -39,8 +40,8 @@ impl CrossCheck {
     }
 }
 
-/// How often the arithmetic with tables came to another verdict than the library, which counted. After the first time no table is used
-/// in this process. More than zero is a fault of this project or of the machine.
+/// How often table-based verification disagreed with the library, whose verdict was used. After the first time this
+/// process uses no tables. More than zero indicates a bug in this project or faulty hardware.
 #[must_use]
 pub fn table_disagreements() -> u64 {
     TABLES.disagreements.load(Ordering::Relaxed)

@@ -1,12 +1,12 @@
 //! A P-256 key prepared for verifying many signatures.
 //!
-//! ECDSA asks whether `(e / s) G + (r / s) Q` has the x coordinate `r`, where `G` is the curve's base point and `Q` the key.
-//! A library that meets a key for the first time spends most of its time in doubling `Q`. Whoever signs thousands of
-//! envelopes or blocks is worth a table of multiples, with which nothing is doubled any more: a third of the time.
+//! ECDSA checks whether `(e / s) G + (r / s) Q` has the x coordinate `r`, where `G` is the curve's base point and `Q`
+//! the key. Without precomputation most of the time goes into doubling `Q`. A table of multiples avoids all doublings
+//! and cuts the time to a third, which pays for a key that signs thousands of envelopes or blocks.
 //!
-//! The verdict is that of the library for every signature, which the tests compare, also where random signatures never get. They hold
-//! the arithmetic against one that comes with a machine-checked proof, too.
-//! Here is only what is public, so nothing is constant in time.
+//! The verdict equals the library's for every signature. The tests compare the two, also in edge cases that random
+//! signatures never reach, and compare the arithmetic with formally verified code. All inputs are public, so nothing is
+//! constant-time.
 
 #[cfg(test)]
 mod arithmetic_tests;
@@ -39,7 +39,8 @@ pub(crate) type KeyOctets = [u8; 65];
 type Scalar = ModInt256<{ ORDER[0] }, { ORDER[1] }, { ORDER[2] }, { ORDER[3] }>;
 
 impl PreparedKey {
-    /// Prepares a key that is known to be a point of the curve. Takes as long as a library needs for some fifteen signatures.
+    /// Prepares a key that is known to be a point of the curve. Takes as long as a library needs for some fifteen
+    /// signatures.
     pub(crate) fn new(octets: &KeyOctets) -> Self {
         let coordinate = |from: usize| {
             let least_first: [u8; 32] = std::array::from_fn(|at| octets[from + 31 - at]);
@@ -49,11 +50,11 @@ impl PreparedKey {
     }
 }
 
-/// A signature that a prepared key is said to have made.
+/// A signature that is waiting to be verified under a prepared key.
 #[derive(Debug)]
 pub(crate) struct PendingSignature {
     key: Arc<PreparedKey>,
-    // Modulo the order: the signature, and what was signed.
+    // The signature and the digest, modulo the order.
     r: Scalar,
     s: Scalar,
     e: Scalar,
@@ -62,12 +63,12 @@ pub(crate) struct PendingSignature {
 }
 
 impl PendingSignature {
-    /// A signature over what has this digest, of 32 octets. None if it cannot be one: `r` and `s` are from 1 to the order less one.
+    /// `digest` must have 32 octets. None unless `r` and `s` are in `1..n`.
     pub(crate) fn new(key: Arc<PreparedKey>, digest: &Digest, signature: &EcdsaSignature<'_>) -> Option<Self> {
         let (mut r, mut s) = signature.padded::<32>()?;
         let mut e: [u8; 32] = digest.as_ref().try_into().ok()?;
         for octets in [&mut r, &mut s, &mut e] {
-            // The least significant first.
+            // To little-endian.
             octets.reverse();
         }
         let scalar = |octets| Scalar::decode(octets).filter(|scalar| scalar.iszero() == 0);
@@ -82,7 +83,7 @@ impl PendingSignature {
         self.is_good == Some(true)
     }
 
-    /// Is `r` the x coordinate of this sum? That is compared modulo the order, which is a little smaller than the prime: x may be
+    /// True if `r` is the x coordinate of this sum modulo the order. The order is slightly below the prime, so x may be
     /// r + n.
     fn agrees_with(&self, sum: &Sum) -> bool {
         let r = limbs(&self.r.encode32());
@@ -91,7 +92,7 @@ impl PendingSignature {
     }
 }
 
-/// Verifies signatures; together they share divisions. Takes 5 KiB for each meanwhile.
+/// Verifies signatures as a batch that shares its inversions. Needs 5 KiB of memory per signature.
 pub(crate) fn verify_all(batch: &mut [&mut PendingSignature]) {
     let mut s_inverses: Vec<Scalar> = batch.iter().map(|pending| pending.s).collect();
     Scalar::batch_invert(&mut s_inverses);
@@ -109,7 +110,7 @@ pub(crate) fn verify_all(batch: &mut [&mut PendingSignature]) {
     }
 }
 
-/// From octets, both least significant first.
+/// Little-endian octets to little-endian limbs.
 fn limbs(octets: &[u8; 32]) -> [u64; LIMBS] {
     let mut limbs = [0; LIMBS];
     for (limb, eight) in limbs.iter_mut().zip(octets.chunks_exact(8)) {
@@ -158,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// A signature without a private key: `s`, `r` and the point whose x is `r` determine whose it would be.
+    /// A signature without a private key: `s`, `r` and the point whose x is `r` determine the public key.
     fn signer(point: ProjectivePoint, [r, s, e]: [Scalar; 3]) -> Option<KeyOctets> {
         let key = (point * s - ProjectivePoint::GENERATOR * e) * Option::<Scalar>::from(r.invert())?;
         key.to_affine().to_sec1_point(false).as_bytes().try_into().ok()
@@ -227,7 +228,7 @@ mod tests {
             for (k, s, e) in [(some, some, end), (some, end, some), (end, some, some), (end, end, end)] {
                 let point = ProjectivePoint::GENERATOR * k;
                 let r = if k == Scalar::ZERO { some } else { x_of(point) };
-                // Whoever has no key at all cannot sign.
+                // The point at infinity is not a key.
                 let Some(key) = signer(point, [r, s, e]) else { continue };
                 assert_eq!(verdict(&key, [r, s, e]), s != Scalar::ZERO && k != Scalar::ZERO);
             }

@@ -28,7 +28,7 @@ pub struct PublicKey(Arc<Parts>);
 struct Parts {
     algorithm: KeyAlgorithm,
     spki_der: Bytes,
-    /// The key as the library wants it: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
+    /// The key in the library's format: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
     key_octets: Bytes,
     /// Parsed for Fabric signatures; absent for kinds of keys that make none.
     fabric_key: Option<ParsedPublicKey>,
@@ -72,7 +72,7 @@ impl PublicKey {
         Ok(Self(Arc::new(Parts { algorithm, spki_der, key_octets, fabric_key, p224, p256 })))
     }
 
-    /// The kind of key.
+    /// The algorithm of the key, with its curve for ECDSA.
     #[must_use]
     pub fn algorithm(&self) -> KeyAlgorithm {
         self.0.algorithm
@@ -99,7 +99,7 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// What verifies Fabric signatures under a kind of key.
+/// The library's algorithm for Fabric signatures under a kind of key.
 fn fabric_verification_of(algorithm: KeyAlgorithm) -> Option<&'static dyn VerificationAlgorithm> {
     match algorithm {
         KeyAlgorithm::Ecdsa(Curve::P256) => Some(&signature::ECDSA_P256_SHA256_ASN1),

@@ -1,4 +1,4 @@
-//! The two numbers of an RSA key. Go reads more keys than it verifies with, and more spellings of one than the library does.
+//! RSA public keys. Go parses more keys than it verifies with, and accepts more encodings than the library does.
 
 use fabric_proto::der::{self, Elements, number};
 
@@ -11,7 +11,7 @@ pub(crate) struct RsaKey<'a> {
 }
 
 impl<'a> RsaKey<'a> {
-    /// Reads the form of PKCS #1. What follows the exponent is not looked at.
+    /// Parses a PKCS #1 key. Ignores what follows the exponent.
     pub(crate) fn read(octets: &'a [u8]) -> Option<Self> {
         let mut key = Elements::new(octets).inside(der::SEQUENCE)?;
         let (modulus, exponent) = (key.integer()?, number(key.integer()?)?);
@@ -19,7 +19,7 @@ impl<'a> RsaKey<'a> {
         are_positive.then(|| Self { modulus: der::strip_leading_zeros(modulus), exponent })
     }
 
-    /// The one spelling that the library takes.
+    /// The only encoding that the library accepts.
     pub(crate) fn encode(self) -> Vec<u8> {
         der::write(der::SEQUENCE, &[self.modulus, &self.exponent.to_be_bytes()].map(der::write_unsigned).concat())
     }

@@ -1,8 +1,8 @@
-//! Keys that sign all the time, with the tables that make verifying them cheap.
+//! The process-wide cache of precomputed tables for frequently used keys.
 //!
-//! A table costs time and memory, so a key gets one after [`SIGNATURES_BEFORE_TABLE`] signatures, and only so many keys have
-//! one in a process, whatever the number of channels: the cache gives way at what came last (S3-FIFO), so who signs all the
-//! time stays. A table changes no verdict, only how long it takes.
+//! A table costs time and memory, so a key gets one only after [`SIGNATURES_BEFORE_TABLE`] signatures, and the number
+//! of tables is bounded whatever the number of channels. The cache evicts new entries first (S3-FIFO), so frequent
+//! signers stay. A table affects only speed, never a verdict.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -13,7 +13,7 @@ use crate::keys::cross_check::TABLES;
 use crate::keys::prepared_key::{KeyOctets, PreparedKey};
 use crate::limits::PREPARED_KEYS_MAX;
 
-/// A key that may be one of them.
+/// A P-256 key that gets a table once it is used often.
 pub(crate) struct FrequentKey {
     octets: KeyOctets,
     /// Signatures that were verified without a table.
@@ -21,7 +21,7 @@ pub(crate) struct FrequentKey {
 }
 
 impl FrequentKey {
-    /// The key with this uncompressed point, which is one of the curve.
+    /// `octets` must be an uncompressed point on the curve.
     pub(crate) const fn new(octets: KeyOctets) -> Self {
         Self { octets, without_table: AtomicU32::new(0) }
     }
@@ -35,7 +35,8 @@ impl FrequentKey {
             return Some(prepared);
         }
         let count = self.without_table.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        // Each count is seen by one thread, so one makes the table. A key that lost its table earns the next one again.
+        // Each count is seen by one thread, so one makes the table. A key that lost its table must reach the count
+        // again.
         if !count.is_multiple_of(SIGNATURES_BEFORE_TABLE) {
             return None;
         }
@@ -47,8 +48,8 @@ impl FrequentKey {
 
 static PREPARED: LazyLock<Cache<KeyOctets, Arc<PreparedKey>>> = LazyLock::new(|| Cache::new(PREPARED_KEYS_MAX));
 
-/// A table costs as much as it saves in some 20 signatures. So a key that never comes again has cost little, and one whose
-/// table is taken away all the time no more than half again of what it would cost without.
+/// A table costs as much as it saves in about 20 signatures. With this threshold a key that never signs again wastes
+/// little, and a key whose table is always evicted costs at most 1.5 times as much as without tables.
 const SIGNATURES_BEFORE_TABLE: u32 = 32;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! The certificate authorities of one MSP, and the chains from a certificate up to one of its roots.
+//! Building of certificate chains up to the roots of one MSP.
 //!
-//! Follows Go's chain builder as Fabric calls it: the time of verification is one second after the start of
-//! validity of the certificate in question, so expiry never decides; extended key usage, if present anywhere in the
-//! chain, must allow server authentication; and there has to be *exactly one* chain, since with two it would be
-//! unclear who vouches. Contract §7.4 step 3.
+//! Follows Go's chain builder as Fabric calls it: the time of verification is one second after the start of validity of
+//! the certificate in question, so expiry never decides; extended key usage, if present anywhere in the chain, must
+//! allow server authentication; and there has to be *exactly one* chain, since with two the certifying authorities
+//! would be ambiguous. See docs/fabric-contract.md#identity-validation, step 3.
 
 mod policies;
 
@@ -41,13 +41,13 @@ pub enum ChainError {
     /// Forbidden by the name constraints of a certificate authority.
     #[error("a certificate authority in its chain does not allow its names")]
     NameConstraint,
-    /// Certificate policies that an authority demands, or maps, are not kept to.
+    /// The chain violates the policy constraints or policy mappings of an authority.
     #[error("its chain does not keep to the certificate policies that an authority in it demands")]
     Policies,
     /// More than one chain.
     #[error("{0} different chains lead to roots of this MSP; exactly one must")]
     Several(usize),
-    /// The search was given up.
+    /// The search reached its limit of signature checks.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} signatures would have to be checked to find its chain")]
     TooManyChecks,
     /// An authority that may have issued it has a key with which Go verifies and the library does not.
@@ -79,7 +79,7 @@ impl CaTree {
         &self.intermediates
     }
 
-    /// A way from `certificate` to a root, whatever it may be used for and when. Empty if there is none.
+    /// Some chain from `certificate` to a root, ignoring key usage and dates. Empty if there is none.
     pub(crate) fn some_chain(&self, certificate: &Certificate) -> Vec<Certificate> {
         Search::new(self, None).run(certificate).ok().and_then(|mut chains| chains.pop()).unwrap_or_default()
     }
@@ -105,15 +105,15 @@ impl CaTree {
         Ok(chain)
     }
 
-    /// Checks that some chain leads from a TLS certificate to a root, and that either a client or a server may use
-    /// it. Validity is that at `now_unix_s`; without it no date is looked at.
+    /// Checks that some chain leads from a TLS certificate to a root, and that either a client or a server may use it.
+    /// Validity is that at `now_unix_s`; without it dates are not checked.
     pub(crate) fn check_tls(&self, certificate: &Certificate, now_unix_s: Option<i64>) -> Result<(), ChainError> {
         let mut chains = Search::new(self, now_unix_s).run(certificate)?;
         keep_sound(&mut chains, check_tls_usage)
     }
 
-    /// Rewrites the certificate's own signature to low-S. Only ECDSA-signed certificates are looked at; those must
-    /// have a chain.
+    /// Rewrites the certificate's own signature to low-S. Only ECDSA-signed certificates are affected; those must have
+    /// a chain.
     pub(crate) fn sanitise(&self, certificate: &Certificate) -> Result<Certificate, SanitiseError> {
         if !certificate.is_ecdsa_signed() {
             return Ok(certificate.clone());
@@ -125,7 +125,7 @@ impl CaTree {
             return Ok(sanitised);
         }
         let chain = self.unique_chain(certificate)?;
-        // A listed root that has not signed itself: there is nobody to take the curve from.
+        // A listed root that is not self-signed has no issuer to take the curve from.
         let issuer = chain.get(1).ok_or(SanitiseError::RootNotSelfSigned)?;
         Ok(certificate.sanitised_by(issuer)?)
     }
@@ -134,13 +134,13 @@ impl CaTree {
 /// Why a certificate cannot be brought into the form in which identities are compared.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SanitiseError {
-    /// Its chain.
+    /// The certificate has no single valid chain.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// Listed as a root without having signed itself.
+    /// Listed as a root but not self-signed.
     #[error("it is listed as a root but is not signed by its own key, or may not sign certificates")]
     RootNotSelfSigned,
-    /// Its bytes.
+    /// The certificate or its signature is malformed.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
 }
@@ -156,7 +156,7 @@ pub(crate) fn certifiers_identifier(authorities: &[Certificate], algorithm: &'st
 
 struct Search<'a> {
     tree: &'a CaTree,
-    /// Without it no date is looked at.
+    /// Without it dates are not checked.
     now_unix_s: Option<i64>,
     checks: usize,
     has_unverifiable: bool,
@@ -198,7 +198,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// True if the candidate has signed the child. After so many checks no other candidate is looked at, and what was found counts.
+    /// True if the candidate has signed the child. Once the limit of checks is reached, no further candidate is tried,
+    /// and the chains found so far are the result.
     fn may_follow(&mut self, chain: &[Certificate], child: &Certificate, candidate: &Certificate) -> bool {
         self.checks += 1;
         if self.checks > CHAIN_SIGNATURE_CHECKS_MAX {
@@ -240,8 +241,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The authorities with the name of the issuer, in the order in which Go tries them: first those whose key identifier is the one that the
-/// certificate names, then those where one of both has none.
+/// The authorities with the name of the issuer, in the order in which Go tries them: first those whose key identifier
+/// is the one that the certificate names, then those where one of both has none.
 fn likely_issuers<'a>(authorities: &'a [Certificate], child: &Certificate) -> Vec<&'a Certificate> {
     let named = authorities.iter().filter(|authority| authority.subject_der() == child.issuer_der());
     let mut named: Vec<_> = named.collect();
@@ -338,8 +339,8 @@ fn is_host_name(text: &str) -> bool {
     !text.is_empty() && text.split('.').enumerate().all(is_label)
 }
 
-/// Equal subject, key and alternative names make two certificates the same link: cross-signed authorities cannot
-/// form a loop. As in Go, the first link with the same subject and key decides if only one of both has alternative names.
+/// Equal subject, key and alternative names make two certificates the same link: cross-signed authorities cannot form a
+/// loop. As in Go, the first link with the same subject and key decides if only one of both has alternative names.
 fn is_in_chain(chain: &[Certificate], candidate: &Certificate) -> bool {
     let names = |certificate: &Certificate| {
         let names = &certificate.extensions().alternative_names;
@@ -365,5 +366,6 @@ fn without_repeats(certificates: Vec<Certificate>) -> Vec<Certificate> {
     certificates.into_iter().filter(|certificate| seen.insert(certificate.der().clone())).collect()
 }
 
-/// The first second of the year 1. Go takes it for no time at all and asks its clock, so peers would not agree with each other for long.
+/// The first second of the year 1. Go treats it as an unset time and uses its clock instead, so peers could disagree
+/// with each other.
 const NO_TIME_UNIX_S: i64 = -62_135_596_800;

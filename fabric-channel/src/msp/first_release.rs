@@ -13,22 +13,22 @@ use crate::x509::certificate::Certificate;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unsupported {
-    /// Old string types.
+    /// An organizational unit has a legacy string type.
     #[error("an organizational unit that is a T61String or a BMPString")]
     UnitText,
-    /// It allows everything.
+    /// The extended key usage is empty, which allows every usage.
     #[error("an empty list of extended key usages")]
     EmptyUsage,
-    /// Policies were not evaluated.
+    /// An explicit policy is required; the first release did not evaluate policies.
     #[error("a demand for an explicit certificate policy")]
     ExplicitPolicy,
-    /// Only those on DNS names were evaluated.
+    /// The first release evaluated name constraints on DNS names only.
     #[error("name constraints on its e-mail addresses, IP addresses or URIs")]
     NameConstraints,
-    /// Nothing was verified with it.
+    /// The first release verified no signature with a P-224 key.
     #[error("a P-224 key")]
     P224,
-    /// The search for a chain was given up.
+    /// So many authorities share the issuer's name that the first release gave up its search for a chain.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} authorities of its issuer's name")]
     Namesakes,
 }
@@ -38,7 +38,7 @@ pub(crate) fn of_certificate(tree: &CaTree, certificate: &Certificate, chain: &[
     of_text(certificate).or_else(|| (0..chain.len()).find_map(|at| of_link(tree, &chain[at], &chain[at + 1..])))
 }
 
-/// The same where the chain is still to be found.
+/// As [`of_certificate`], but builds the chain first.
 pub(crate) fn under(tree: &CaTree, certificate: &Certificate) -> Option<Unsupported> {
     of_certificate(tree, certificate, &tree.some_chain(certificate))
 }
@@ -47,7 +47,7 @@ pub(crate) fn of_text(certificate: &Certificate) -> Option<Unsupported> {
     certificate.has_legacy_unit().then_some(Unsupported::UnitText)
 }
 
-/// It could be read there, and nothing that it has signed could be verified.
+/// The first release parsed such a key but verified no signature with it.
 pub(crate) fn has_p224_key(certificate: &Certificate) -> bool {
     certificate.public_key().algorithm() == KeyAlgorithm::Ecdsa(Curve::P224)
 }

@@ -1,8 +1,8 @@
-//! Definitions of Idemix MSPs: read as far as their form goes.
+//! Structural checks on the definitions of Idemix MSPs.
 //!
-//! Idemix identities are not read here, and whether an issuer's key is a good one takes pairings to say. Fabric's peers stop at a definition that
-//! they cannot set up. So what cannot be right by its form is refused, and a definition that is new on a channel is not ordered
-//! (`config_change.rs`).
+//! Idemix identities are not read here, and validating an issuer's key needs pairings. Fabric's peers stop at a
+//! definition that they cannot set up. So a structurally wrong definition is refused, and a definition that is new on a
+//! channel is not ordered (`update/config_change.rs`).
 
 use bytes::Bytes;
 use prost::Message;
@@ -42,5 +42,5 @@ struct IssuerKey {
     attribute_points: Vec<Bytes>,
 }
 
-/// What Fabric's credentials are about, in the order that it demands.
+/// The attributes of Fabric's credentials, in the order that it requires.
 const ATTRIBUTES: [&str; 4] = ["OU", "Role", "EnrollmentID", "RevocationHandle"];

@@ -1,8 +1,8 @@
-//! An identity of a channel: a certificate that an MSP has read and judged.
+//! An identity of a channel: a certificate with the result of its validation by an MSP.
 //!
-//! Judging happens once, when the identity is read; everything afterwards (verifying signatures, satisfying
-//! principals) only looks at the result. Invariant: the certificate is sanitised, so equal identities have equal
-//! identifiers. Contract §7.4.
+//! Validation happens once, when the identity is deserialised; verifying signatures and matching principals only use
+//! the result. Invariant: the certificate is sanitised, so equal identities have equal identifiers. See
+//! docs/fabric-contract.md#identity-validation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct Parts {
     signing_hash: SigningHash,
 }
 
-/// Whether an identity is valid: here, and for the first release.
+/// The result of validating an identity, under this release's rules and under the first release's.
 pub(crate) struct Validation {
     pub(crate) validity: Result<(), InvalidIdentity>,
     pub(crate) unsupported: Option<Unsupported>,
@@ -104,7 +104,7 @@ impl Identity {
         &self.0.validation
     }
 
-    /// Its organizational units with the chain that vouches for them; empty if there is no chain.
+    /// Its organizational units with the chain that certifies them; empty if there is no chain.
     #[must_use]
     pub fn units(&self) -> &[OuIdentifier] {
         &self.0.units
@@ -122,13 +122,13 @@ impl Identity {
         self.0.certificate.public_key().verify_over(self.0.signing_hash, message, signature)
     }
 
-    /// As [`Self::verify`], by tables for those who sign all the time, and with the costly part left for later if that costs less together
-    /// with others. For what each process decides for itself.
+    /// As [`Self::verify`], but uses the tables of frequent signers and defers the costly part for batching. Only for
+    /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
         self.0.certificate.public_key().begin_verifying(self.0.signing_hash, message, signature)
     }
 
-    /// What the identity takes in memory, about.
+    /// The approximate size of the identity in memory.
     pub(crate) fn memory_bytes(&self) -> usize {
         COPIES_OF_DER * self.0.certificate.der().len() + PARSED_BYTES
     }
@@ -154,7 +154,7 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// MSP and subject, for people to read.
+/// MSP and subject, for display.
 impl fmt::Display for Identity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} {:?}", self.0.key.msp_id, self.0.certificate.subject_text())
@@ -170,7 +170,7 @@ impl fmt::Display for IdentityKey {
 }
 
 impl IdentityKey {
-    /// The MSP ID.
+    /// The ID by which identities and policies name the MSP.
     #[must_use]
     pub fn msp_id(&self) -> &str {
         &self.msp_id
@@ -190,8 +190,8 @@ pub fn serialise(msp_id: &str, certificate_pem: &[u8]) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// A certificate is kept whole and once more in parts; names, units and extensions as texts beside it.
+/// A certificate is stored whole, again in parts, and with its names, units and extensions as strings.
 const COPIES_OF_DER: usize = 3;
-/// The parsed key, and the frames of all that.
+/// The parsed key and the fixed overhead of the structures.
 const PARSED_BYTES: usize = 2048;
 const IDENTIFIER_OCTETS_SHOWN: usize = 8;

@@ -1,11 +1,11 @@
-//! Identities that one set of MSPs has verified, by the bytes that name them.
+//! The cache of identities that one set of MSPs has validated, keyed by their serialised bytes.
 //!
-//! What an identity is follows from these bytes and the MSPs alone, so remembering changes no verdict, and neither does
-//! forgetting. Only valid identities enter: certificates that no authority of the channel vouches for take no room.
-//! One valid certificate can still be serialised in endless ways, so number and bytes are bounded, and the cache gives
-//! way at its new entries first (S3-FIFO): who signs all the time stays.
+//! An identity depends only on these bytes and the MSPs, so neither a hit nor an eviction changes a verdict. Only valid
+//! identities are cached: certificates that no authority of the channel has issued take no space. One valid certificate
+//! still has unboundedly many serialisations, so entries and bytes are bounded. The cache evicts new entries first
+//! (S3-FIFO), so frequent signers stay.
 //!
-//! The hasher has a random seed, against keys chosen to collide. It decides what is forgotten first, nothing else.
+//! The hasher has a random seed, against keys chosen to collide. The seed affects only the order of eviction.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use crate::limits::{KNOWN_IDENTITIES_BYTES_MAX, KNOWN_IDENTITIES_MAX, KNOWN_IDENTITY_BYTES_MAX};
 use crate::msp::identity::Identity;
 
-/// A bounded memory of identities, shared by its clones and by threads.
+/// A bounded cache of identities, shared by its clones and by threads.
 #[derive(Clone)]
 pub(crate) struct KnownIdentities(Option<Arc<Cache<Bytes, Identity, Bytewise>>>);
 
-/// Weighs an entry by the memory it takes. None weighs less than its share of the bytes, so that the bound on bytes is
-/// one on their number too.
+/// Weighs an entry by its memory, but at least `ENTRY_BYTES_MIN`, so that the bound on bytes also bounds the number of
+/// entries.
 #[derive(Debug, Clone, Copy)]
 struct Bytewise;
 
@@ -36,7 +36,7 @@ impl KnownIdentities {
         self.0.as_ref().map_or(0, |cache| cache.len())
     }
 
-    /// Remembers an identity, if it is valid and of usual length.
+    /// Caches an identity, if it is valid and of usual length.
     pub(crate) fn keep(&self, serialised: &[u8], identity: &Identity) {
         if let Some(cache) = &self.0
             && serialised.len() <= KNOWN_IDENTITY_BYTES_MAX
@@ -49,14 +49,14 @@ impl KnownIdentities {
 }
 
 impl Default for KnownIdentities {
-    /// Nobody is known yet.
     fn default() -> Self {
         let options = OptionsBuilder::new()
             .shards(SHARDS)
             .estimated_items_capacity(KNOWN_IDENTITIES_MAX)
             .weight_capacity(KNOWN_IDENTITIES_BYTES_MAX as u64)
             .build();
-        // Both capacities are set, so there are options; without a cache everything would work, slower.
+        // Building the options cannot fail, since both capacities are set. Without a cache everything would only be
+        // slower.
         let cache = options.ok().map(|options| {
             Cache::with_options(options, Bytewise, DefaultHashBuilder::default(), DefaultLifecycle::default())
         });
@@ -76,7 +76,7 @@ impl fmt::Debug for KnownIdentities {
     }
 }
 
-/// Parts with a lock of their own, for threads that verify side by side.
+/// Each shard has its own lock, so that threads can verify in parallel.
 const SHARDS: usize = 16;
 const ENTRY_BYTES_MIN: usize = KNOWN_IDENTITIES_BYTES_MAX / KNOWN_IDENTITIES_MAX;
 

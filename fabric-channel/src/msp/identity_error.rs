@@ -32,7 +32,7 @@ pub enum InvalidIdentity {
     /// The kind of public key is not allowed for identities on this channel.
     #[error("its public key algorithm is not allowed on this channel")]
     KeyAlgorithm,
-    /// A certificate authority posing as an identity.
+    /// The certificate is that of a certificate authority.
     #[error("a certificate authority cannot be an identity")]
     CertificateAuthority,
     /// There is no single chain.
@@ -47,22 +47,22 @@ pub enum InvalidIdentity {
     /// A revocation list that cannot be applied.
     #[error(transparent)]
     RevocationList(#[from] CrlError),
-    /// The MSP demands organizational units and there are none.
+    /// The MSP requires organizational units and there are none.
     #[error("it has no organizational unit, which its MSP demands")]
     NoOrganizationalUnit,
     /// None of its units is listed by the MSP.
     #[error("none of its organizational units is listed by its MSP")]
     UnitNotInMsp,
-    /// No role unit.
+    /// No organizational unit marks a role.
     #[error("it has no organizational unit that marks a client, peer, admin or orderer")]
     NoRole,
-    /// More than one role unit.
+    /// More than one organizational unit marks a role.
     #[error("it has more than one organizational unit that marks a role")]
     SeveralRoles,
-    /// A role unit under the wrong chain.
+    /// The unit that marks the role is certified by another chain than the MSP requires.
     #[error("another certificate authority must vouch for its role")]
     CertifierMismatch,
-    /// In a list of authorities without being one.
+    /// Listed as a certificate authority without being one.
     #[error("it is not a certificate authority")]
     NotAnAuthority,
     /// A certificate authority without subject key identifier.

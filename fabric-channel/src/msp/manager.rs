@@ -1,9 +1,9 @@
 //! The MSPs of one channel, by ID.
 //!
-//! Every organization of the channel brings one; the same ID may stand in several groups if the definitions are equal.
-//! An identity that has been read and found valid is remembered by the bytes it came as: whoever signs again costs no
-//! certificate and no chain. Clones remember together; a new configuration has new MSPs, which begin with nothing.
-//! Contract §2.7 (last rules), §7.3.
+//! Every organization of the channel has one; the same ID may appear in several groups if the definitions are equal. A
+//! valid identity is cached by its serialised bytes, so a repeated signer needs no certificate parsing and no chain
+//! building. Clones share the cache; a new configuration has new MSPs with an empty cache. See
+//! docs/fabric-contract.md#valid-configurations and docs/fabric-contract.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ struct Member {
     msp: Option<Msp>,
 }
 
-/// A definition with what is in it that nobody knows, by field number. Go compares both.
+/// A definition with its unknown fields, by field number. Go compares both.
 #[derive(Debug, Clone, PartialEq)]
 struct Definition {
     known: MspConfig,
@@ -62,10 +62,10 @@ impl Definition {
     }
 }
 
-/// Why an MSP cannot join the others.
+/// Why an MSP cannot be added.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MspsError {
-    /// Its own definition.
+    /// The definition is invalid.
     #[error(transparent)]
     Msp(#[from] MspError),
     /// Two different definitions under one ID.
@@ -77,7 +77,7 @@ pub enum MspsError {
 }
 
 impl Msps {
-    /// No MSPs yet.
+    /// An empty set of MSPs of this version.
     #[must_use]
     pub fn new(version: MspVersion) -> Self {
         Self { version, members: BTreeMap::new(), known: KnownIdentities::default() }
@@ -97,8 +97,8 @@ impl Msps {
         self.add_encoded(&definition.encode_to_vec().into())
     }
 
-    /// Adds the MSP of an organization, as it stands in a configuration, and returns its ID. Fields that nobody knows count where two definitions
-    /// are compared.
+    /// Adds the MSP of an organization from its encoded definition and returns its ID. Unknown fields count when two
+    /// definitions are compared.
     ///
     /// # Errors
     /// [`MspsError`].
@@ -120,7 +120,7 @@ impl Msps {
                 return Err(MspsError::Conflict(id));
             }
         } else {
-            // From here on this is another set of MSPs than that of any clone.
+            // The set now differs from that of any clone, so it needs its own cache.
             self.known = KnownIdentities::default();
             self.members.insert(id.clone(), Member { definition, msp });
         }
@@ -150,7 +150,7 @@ impl Msps {
         self.members.values().filter_map(|member| member.msp.as_ref())
     }
 
-    /// How many identities are remembered; at most [`crate::limits::KNOWN_IDENTITIES_MAX`].
+    /// How many identities are cached; at most [`crate::limits::KNOWN_IDENTITIES_MAX`].
     #[must_use]
     pub fn known_identities(&self) -> usize {
         self.known.len()
@@ -159,7 +159,7 @@ impl Msps {
     /// Reads a marshalled `SerializedIdentity`, the creator of a signature for example.
     ///
     /// # Errors
-    /// [`IdentityError`]. A readable but invalid identity is no error; see [`Msp::deserialise`].
+    /// [`IdentityError`]. A readable but invalid identity is not an error; see [`Msp::deserialise`].
     pub fn deserialise(&self, serialised: &[u8]) -> Result<Identity, IdentityError> {
         if let Some(identity) = self.known.get(serialised) {
             return Ok(identity);
@@ -186,11 +186,11 @@ impl Msps {
         }
     }
 
-    /// The identities whose signatures are good, each once, in the order of the first good signature of each.
+    /// The identities with a valid signature, each once, in the order of their first valid signatures.
     ///
-    /// This is the first half of every policy evaluation (contract §2.8): unreadable identities are passed over, an
-    /// identity that has already been accepted is not verified again, and a bad signature does not shadow a later
-    /// good one of the same identity.
+    /// This is the first half of every policy evaluation (docs/fabric-contract.md#policies): unreadable identities are
+    /// skipped, an identity that has already been accepted is not verified again, and a bad signature does not shadow a
+    /// later good one of the same identity.
     #[must_use]
     pub fn distinct_signers(&self, signed: &[SignedData<'_>]) -> Vec<Identity> {
         let mut keys: BTreeSet<IdentityKey> = BTreeSet::new();
@@ -211,7 +211,7 @@ impl Msps {
     }
 }
 
-/// A signature with what it covers and who claims to have made it.
+/// A signature with the signed bytes and the claimed signer.
 #[derive(Debug, Clone, Copy)]
 pub struct SignedData<'a> {
     /// The signed bytes.

@@ -1,14 +1,14 @@
-//! Organizational units that carry a meaning: which ones mark clients, peers, admins and orderers.
+//! Node OUs: the organizational units that mark the role of an identity.
 //!
-//! With node OUs enabled, every identity of the MSP has exactly one such unit, vouched for by the right chain.
-//! Contract §7.4 step 5.
+//! With node OUs enabled, every identity of the MSP has exactly one such unit, certified by the configured chain. See
+//! docs/fabric-contract.md#identity-validation, step 5.
 
 use bytes::Bytes;
 
 use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::version::MspVersion;
 
-/// An organizational unit and the chain that vouches for it.
+/// An organizational unit and the chain that certifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OuIdentifier {
     name: String,
@@ -20,13 +20,13 @@ impl OuIdentifier {
         Self { name: name.to_owned(), certifiers: Bytes::copy_from_slice(certifiers) }
     }
 
-    /// The unit's name as it stands in certificates.
+    /// The unit's name as it appears in certificates.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Hash over the certificates of the vouching chain; empty in a node OU means that any chain will do.
+    /// Hash over the certificates of the certifying chain; empty in a node OU means that any chain will do.
     #[must_use]
     pub fn certifiers(&self) -> &Bytes {
         &self.certifiers
@@ -53,7 +53,7 @@ pub(crate) struct MarkedRoles {
 }
 
 impl NodeOus {
-    /// Node OUs without a single unit are off, whatever the switch says.
+    /// Node OUs without any unit are disabled, regardless of `enable`.
     pub(crate) fn new(
         enable: bool,
         client: Option<OuIdentifier>,

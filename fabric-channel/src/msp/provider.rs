@@ -1,12 +1,11 @@
-//! A membership service provider: the certificate authorities of one organization and the rules by which its
-//! members are known.
+//! The membership service provider of one organization.
 //!
-//! Owns the judgement over one certificate: whether it is an identity of the organization, and in which roles.
-//! Behaviour differs by [`MspVersion`], which follows from the channel capabilities. Contract §7.3, §7.4, Appendix
-//! C 13 and 14.
+//! Validates one certificate: whether it is an identity of the organization, and in which roles. Behaviour differs by
+//! [`MspVersion`], which follows from the channel capabilities. See docs/fabric-contract.md#channel-msps and
+//! docs/fabric-contract.md#identity-validation.
 //!
-//! Covered: chains, revocation lists, MSP-level organizational units, node OUs, admin certificates, TLS
-//! authorities. Left out, always in the direction of refusing: Idemix, private keys inside the configuration.
+//! Covered: chains, revocation lists, MSP-level organizational units, node OUs, admin certificates, TLS authorities.
+//! Not supported, and therefore refused: Idemix, private keys inside the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +23,7 @@ use crate::msp::version::MspVersion;
 use crate::x509::certificate::Certificate;
 use crate::x509::crl::RevocationList;
 
-/// One organization's MSP, ready to judge identities.
+/// One organization's MSP, ready to validate identities.
 #[derive(Debug, Clone)]
 pub struct Msp {
     pub(crate) id: String,
@@ -42,13 +41,13 @@ pub struct Msp {
 }
 
 impl Msp {
-    /// The MSP ID.
+    /// The ID by which identities and policies name the MSP.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The behaviour level.
+    /// The version of MSP behaviour, selected by the channel capabilities.
     #[must_use]
     pub fn version(&self) -> MspVersion {
         self.version
@@ -90,18 +89,19 @@ impl Msp {
         &self.node_ous
     }
 
-    /// True if a TLS certificate, of a client or a server, was issued under this organization's TLS authorities. Any chain will
-    /// do, unlike with identities: a renewed root stands beside the old one for a while. No date counts.
+    /// True if a TLS certificate, of a client or a server, was issued under this organization's TLS authorities. Any
+    /// chain will do, unlike with identities: a renewed root coexists with the old one for a while. Dates are not
+    /// checked.
     #[must_use]
     pub fn has_issued_tls(&self, certificate: &Certificate) -> bool {
         self.tls_authorities.check_tls(certificate, None).is_ok()
     }
 
-    /// Reads the certificate of an identity of this MSP and judges it.
+    /// Reads the certificate of an identity of this MSP and validates it.
     ///
     /// # Errors
-    /// [`IdentityError`] if nothing can be said about it at all. An identity that is readable but not valid is
-    /// returned: it takes part in policy evaluation, where it satisfies next to nothing.
+    /// [`IdentityError`] if the certificate cannot be parsed or sanitised. An identity that is readable but not valid
+    /// is returned: it takes part in policy evaluation, where it satisfies almost no principal.
     pub fn deserialise(&self, id_bytes: &[u8]) -> Result<Identity, IdentityError> {
         let certificate = Certificate::from_pem(id_bytes)?;
         let certificate = self.authorities.sanitise(&certificate)?;
@@ -111,7 +111,7 @@ impl Msp {
         let unsupported = match &chain {
             Ok(chain) => first_release::of_certificate(&self.authorities, &certificate, chain),
             Err(InvalidIdentity::Chain(_)) => first_release::of_certificate(&self.authorities, &certificate, &[]),
-            // A policy may name it all the same.
+            // An invalid identity can still satisfy a policy.
             Err(_) => first_release::under(&self.authorities, &certificate),
         };
         let validity = self.validate_with(&certificate, chain, &units);
@@ -126,14 +126,14 @@ impl Msp {
         ))
     }
 
-    /// The rules of contract §7.4 that make an identity valid.
+    /// Applies the rules of docs/fabric-contract.md#identity-validation.
     pub(crate) fn validate(&self, certificate: &Certificate) -> Result<(), InvalidIdentity> {
         let chain = self.identity_chain(certificate);
         let units = self.units_under(certificate, chain.as_deref().unwrap_or_default());
         self.validate_with(certificate, chain, &units)
     }
 
-    /// The same rules, in Fabric's order, with chain and units already at hand.
+    /// The same rules, in Fabric's order, with chain and units already computed.
     fn validate_with(
         &self,
         certificate: &Certificate,
@@ -154,8 +154,8 @@ impl Msp {
         }
     }
 
-    /// The chain of a certificate that is to be an identity: not an authority itself, and issued at the edge of the
-    /// tree.
+    /// The chain of a certificate that is to be an identity: not an authority itself, and issued by a leaf of the tree
+    /// of authorities.
     pub(crate) fn identity_chain(&self, certificate: &Certificate) -> Result<Chain, InvalidIdentity> {
         if certificate.is_ca() {
             return Err(InvalidIdentity::CertificateAuthority);
@@ -204,8 +204,7 @@ impl Msp {
         Err(InvalidIdentity::UnitNotInMsp)
     }
 
-    /// The units of a certificate together with the identifier of the chain that vouches for them; none without a
-    /// chain.
+    /// The units of a certificate together with the identifier of the chain that certifies them; none without a chain.
     pub(crate) fn units_under(&self, certificate: &Certificate, chain: &[Certificate]) -> Vec<OuIdentifier> {
         let Some((_, authorities)) = chain.split_first() else {
             return Vec::new();

@@ -1,7 +1,7 @@
 //! Setting up an MSP from its definition in a channel configuration.
 //!
-//! Owns the checks by which Fabric refuses a definition, in Fabric's order: certificate authorities, revocation
-//! lists, TLS authorities, organizational units, node OUs, admins. Contract §7.3, Appendix C 13.
+//! Applies the checks by which Fabric refuses a definition, in Fabric's order: certificate authorities, revocation
+//! lists, TLS authorities, organizational units, node OUs, admins. See docs/fabric-contract.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,42 +33,42 @@ pub enum MspError {
     /// An MSP without a name.
     #[error("the MSP has an empty ID")]
     EmptyId,
-    /// No root certificate.
+    /// The definition has no root certificate.
     #[error("MSP {msp}: at least one root certificate is needed")]
     NoRoot {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
     },
-    /// Something about one listed certificate.
+    /// A listed certificate is malformed or invalid.
     #[error("MSP {msp}: {what}: {why}")]
     Certificate {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
-        /// Which list it stands in and whose it is.
+        /// The list that holds it, with its subject or position.
         what: String,
-        /// What is wrong with it.
+        /// Why the certificate is refused.
         why: String,
     },
-    /// A revocation list.
+    /// A revocation list is malformed.
     #[error("MSP {msp}: revocation list {index}: {why}")]
     RevocationList {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
-        /// Position in the list of lists, from zero.
+        /// Position among the revocation lists, from zero.
         index: usize,
-        /// What is wrong with it.
+        /// Why the list is refused.
         why: CrlError,
     },
     /// A private key or signing identity in a channel configuration.
     #[error("MSP {msp}: a channel's MSP definition must not contain a signing identity")]
     SigningIdentity {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
     },
-    /// The hash for identifiers.
+    /// The hash function for identity identifiers is unknown.
     #[error("MSP {msp}: hash function {name:?} is not known")]
     HashFunction {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
         /// The name as configured.
         name: String,
@@ -76,13 +76,13 @@ pub enum MspError {
     /// Node OUs of an MSP before version 1.4.3 need both a client and a peer unit.
     #[error("MSP {msp}: node OUs need both a client and a peer organizational unit")]
     IncompleteNodeOus {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
     },
-    /// Nobody could ever administer the organization.
+    /// There are neither admin certificates nor an admin unit, so the organization could never be administered.
     #[error("MSP {msp}: without admin certificates an admin organizational unit has to be enabled")]
     NoAdmins {
-        /// MSP ID.
+        /// The ID of the refused MSP.
         msp: String,
     },
 }
@@ -122,7 +122,7 @@ impl Msp {
         Ok(built)
     }
 
-    /// Certificate authorities must be such, carry a key identifier, chain to a root and not be revoked.
+    /// Each listed authority must be a CA certificate, carry a key identifier, chain to a root and not be revoked.
     fn check_authorities(&mut self) -> Result<(), MspError> {
         let authorities = self.authorities.roots().iter();
         for authority in authorities.chain(self.authorities.intermediates()) {
@@ -198,7 +198,7 @@ impl Msp {
         let Some(unit) = unit else {
             return Ok(None);
         };
-        // Without a certificate any chain of this MSP may vouch for the unit.
+        // Without a certificate any chain of this MSP may certify the unit.
         let certifiers = match unit.certificate.is_empty() {
             true => Bytes::new(),
             false => self.certifiers_of(&unit.certificate)?,

@@ -1,7 +1,8 @@
-//! How many and whose signatures make a block valid: the policy `/Channel/Orderer/BlockValidation`.
+//! The policy `/Channel/Orderer/BlockValidation`, which decides what signatures make a block valid.
 //!
 //! On type BFT it is derived from the consenters: the protocol's quorum of them, each named by its exact identity.
-//! Elsewhere it is what the administrators wrote, by default one signature of a writer. Contract §0.4 to §0.6.
+//! Elsewhere it is what the administrators wrote, by default one signature of a writer. See
+//! docs/fabric-contract.md#block-validation-policy and docs/fabric-contract.md#quorum.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +28,7 @@ impl BlockPolicy {
     /// True if blocks signed by these signers are valid. The signers may repeat; their order is that of the
     /// signatures in the block.
     ///
-    /// A collector asks this after each arriving signature: every signature is verified once, however often this is
-    /// asked.
+    /// A collector calls this after each arriving signature. It verifies no signature, so each is verified only once.
     #[must_use]
     pub fn is_satisfied(&self, signers: &[VerifiedSigner]) -> bool {
         let mut keys: BTreeSet<&IdentityKey> = BTreeSet::new();
@@ -41,16 +41,16 @@ impl BlockPolicy {
         self.0.is_satisfied_by(&distinct)
     }
 
-    /// The policy itself.
+    /// The underlying compiled policy.
     #[must_use]
     pub fn policy(&self) -> &Policy {
         &self.0
     }
 }
 
-/// Somebody whose signature over a block has been verified.
+/// The signer of a verified block signature.
 ///
-/// Only the signature: whether the identity is valid, and whether its signature counts, is for the policy to say.
+/// Only the signature is verified. The policy decides whether the identity is valid and whether its signature counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedSigner {
     pub(crate) identity: Identity,
@@ -58,15 +58,15 @@ pub struct VerifiedSigner {
 }
 
 impl VerifiedSigner {
-    /// Who signed.
+    /// The identity that made the signature.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 }
 
-/// Signatures that a block of a BFT channel with `n` consenters needs: `ceil((n + f + 1) / 2)` with `f = (n - 1) /
-/// 3`, and none for nobody.
+/// Signatures that a block of a BFT channel with `n` consenters needs: `ceil((n + f + 1) / 2)` with `f = (n - 1) / 3`.
+/// Zero if `n` is zero.
 #[must_use]
 pub const fn bft_quorum(n: usize) -> usize {
     let f = n.saturating_sub(1) / 3;
@@ -88,7 +88,7 @@ pub fn derived_bft_policy<'a>(consenters: impl IntoIterator<Item = (&'a str, &'a
         })
         .collect();
     let rules = (0..identities.len() as i32).map(signed_by).collect();
-    // Of nobody one is demanded, so that the policy is never satisfied.
+    // An empty mapping still requires one signature, so that the policy is never satisfied.
     let quorum = bft_quorum(identities.len()).max(1) as i32;
     signature_policy(n_out_of(quorum, rules), identities)
 }

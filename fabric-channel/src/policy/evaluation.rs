@@ -1,12 +1,11 @@
-//! Rules over sets of signers: signature policies and implicit meta policies.
+//! Evaluation of compiled policies over a set of signers.
 //!
 //! Evaluation works on identities whose signatures have been verified, each at most once, in the order of their
-//! signatures. That makes one evaluation serve both a block with all its signatures
-//! ([`crate::msp::manager::Msps::distinct_signers`]) and a collector that verifies signatures as they arrive
-//! ([`crate::policy::block_validation::BlockPolicy`]).
+//! signatures. That makes one evaluation serve both a block with all its signatures ([`Msps::distinct_signers`]) and a
+//! collector that verifies signatures as they arrive ([`crate::BlockPolicy`]).
 //!
 //! Signature policies are greedy and never backtrack, exactly as in Fabric: a cleverer evaluation would accept
-//! configurations that peers refuse. Contract §2.8, Appendix C 15.
+//! configurations that peers refuse. See docs/fabric-contract.md#policies.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,7 +33,7 @@ pub enum Policy {
 /// Why a policy does not compile.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PolicyError {
-    /// The bytes do not parse as the message its type asks for.
+    /// The bytes do not parse as the message its type requires.
     #[error("the policy does not parse")]
     Malformed,
     /// A version other than 0.
@@ -51,7 +50,7 @@ pub enum PolicyError {
         /// How many principals the policy has.
         count: usize,
     },
-    /// Nested too deeply.
+    /// Rules are nested deeper than [`POLICY_DEPTH_MAX`].
     #[error("the policy is nested deeper than {POLICY_DEPTH_MAX} rules")]
     TooDeep,
     /// No policy under the key.
@@ -76,8 +75,8 @@ impl Policy {
         }
     }
 
-    /// How many distinct signers satisfy it at best, whoever they are; none if no number does. Each child group is taken to
-    /// have signers of its own.
+    /// The smallest number of distinct signers that could satisfy the policy; none if it cannot be satisfied. Assumes
+    /// that child groups share no signers.
     #[must_use]
     pub fn fewest_signers(&self) -> Option<usize> {
         match self {
@@ -251,7 +250,7 @@ impl ImplicitMetaPolicy {
             Ok(MetaRule::Any) => 1,
             Ok(MetaRule::All) => children.len(),
             Ok(MetaRule::Majority) => children.len() / 2 + 1,
-            // Fabric leaves the threshold of a rule it does not know at zero, which only no satisfied child meets.
+            // Fabric leaves the threshold of an unknown rule at zero, which is met only if no child is satisfied.
             Err(_) => 0,
         };
         Ok(Self { sub_policy: message.sub_policy, threshold, children })
@@ -283,7 +282,7 @@ impl ImplicitMetaPolicy {
         let mut satisfied = policies.filter(|policy| policy.is_satisfied_by(signers));
         match self.threshold {
             0 => satisfied.next().is_none(),
-            // Enough is enough: with many organizations most of them need not be asked.
+            // Stops at the threshold: with many organizations, most need not be evaluated.
             threshold => satisfied.take(threshold).count() == threshold,
         }
     }

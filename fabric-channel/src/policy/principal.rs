@@ -1,8 +1,8 @@
-//! What a leaf of a signature policy asks of a signer.
+//! Principals: the conditions that the leaves of a signature policy put on a signer.
 //!
-//! A principal is compiled once against the MSPs of the channel; asking whether an identity satisfies it is then
-//! only comparing. A principal that can never be satisfied (malformed, unknown role, not known at this MSP level)
-//! is no error: Fabric lets such policies stand, and so do we. Contract §2.8, §7.4 (principals), Appendix C 14.
+//! A principal is compiled once against the MSPs of the channel, after which matching an identity is only a comparison.
+//! A principal that can never be satisfied (malformed, unknown role, unknown at this MSP version) is not an error,
+//! because Fabric accepts such policies. See docs/fabric-contract.md#policies and docs/fabric-contract.md#principals.
 
 use std::fmt;
 
@@ -23,27 +23,27 @@ use crate::msp::version::MspVersion;
 pub enum Principal {
     /// A role within an MSP.
     Role {
-        /// The MSP ID.
+        /// The MSP that the identity must belong to.
         msp_id: String,
-        /// The role.
+        /// The role that the identity must hold.
         role: Role,
     },
     /// A valid identity that carries an organizational unit.
     OrganizationalUnit {
-        /// The MSP ID.
+        /// The MSP that the identity must belong to.
         msp_id: String,
-        /// The unit.
+        /// The name of the unit that the identity must carry.
         name: String,
-        /// The chain that has to vouch for the unit.
+        /// The identifier of the chain that must certify the unit.
         certifiers: Bytes,
     },
     /// Exactly this identity, while it is valid.
     Identity(IdentityKey),
     /// Any identity that is not anonymous; every X.509 identity, even an invalid one.
     Nominal,
-    /// All of these.
+    /// An identity that satisfies all of these principals.
     All(Vec<Principal>),
-    /// Nobody.
+    /// A principal that no identity satisfies.
     Never,
 }
 
@@ -63,7 +63,7 @@ pub enum Role {
 }
 
 impl Principal {
-    /// Compiles a principal as it stands in a policy.
+    /// Compiles a principal message of a policy.
     #[must_use]
     pub fn compile(principal: &MspPrincipal, msps: &Msps) -> Self {
         Self::compile_at(principal, msps, 0)

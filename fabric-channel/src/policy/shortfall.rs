@@ -1,4 +1,4 @@
-//! What a policy lacks, for administrators: who has signed and who has to.
+//! Explanations for administrators of which signatures a policy still needs.
 
 use std::fmt::{self, Write as _};
 
@@ -13,13 +13,13 @@ pub enum Shortfall {
     Rule(String),
     /// A threshold over child groups.
     SubPolicies {
-        /// The policy asked of each group.
+        /// The name of the policy that is evaluated in each group.
         sub_policy: String,
         /// In how many groups it has to be satisfied.
         needed: usize,
-        /// The groups in which it is.
+        /// The groups in which it is satisfied.
         satisfied: Vec<String>,
-        /// The groups in which it is not, and what is missing there.
+        /// The groups in which it is not satisfied, with what is missing there.
         missing: Vec<SubShortfall>,
     },
 }
@@ -34,7 +34,7 @@ pub struct SubShortfall {
 }
 
 impl Policy {
-    /// What these signers lack to satisfy the policy, which they do not.
+    /// What these signers lack to satisfy the policy. Meant for signers that do not satisfy it.
     #[must_use]
     pub fn shortfall(&self, signers: &[Identity]) -> Shortfall {
         match self {

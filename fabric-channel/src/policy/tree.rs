@@ -1,7 +1,7 @@
 //! All policies of a channel, in the shape of its group tree.
 //!
-//! A group knows its own policies and, under relative paths such as `Org1/Admins`, those of its descendants.
-//! Implicit meta policies are resolved after all children. Contract §2.8, Appendix C 15.
+//! A group knows its own policies and, under relative paths such as `Org1/Admins`, those of its descendants. Implicit
+//! meta policies are resolved after all children. See docs/fabric-contract.md#policies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,10 +33,10 @@ pub enum PolicyTreeError {
         path: String,
         /// Name of the policy.
         name: String,
-        /// What is wrong with it.
+        /// Why the policy does not compile.
         why: PolicyError,
     },
-    /// Groups nested too deeply.
+    /// Groups are nested deeper than the limit.
     #[error("group /{path} lies deeper than {GROUP_DEPTH_MAX} levels")]
     TooDeep {
         /// Path of the group.
@@ -79,8 +79,8 @@ impl PolicyTree {
 
     /// Finds a policy by name, by descending relative path, or by absolute path.
     ///
-    /// An absolute path has to begin with the path of this group; as in Fabric, the one character after it is
-    /// skipped without a look. The path of the group itself names no policy.
+    /// An absolute path has to begin with the path of this group; as in Fabric, the one character after it is skipped
+    /// unchecked. The path of the group itself names no policy.
     #[must_use]
     pub fn policy(&self, id: &str) -> Option<&Arc<Policy>> {
         let relative = match id.strip_prefix(SEPARATOR) {

@@ -41,7 +41,7 @@ fn elements_of(set: UpdateSet, root: Option<&Group>) -> Result<Elements<'_>, Upd
     flatten(root).map_err(name_it)
 }
 
-/// Everything the author saw has to be as it was.
+/// Every element of the read set must exist at the version that it names.
 fn check_read_set(read_set: &Elements<'_>, present: &Elements<'_>) -> Result<(), UpdateError> {
     for (key, read) in read_set {
         let Some(existing) = present.get(key) else {
@@ -83,7 +83,7 @@ fn check_mod_policy(key: &ElementKey, mod_policy: &str) -> Result<(), UpdateErro
     Ok(())
 }
 
-/// Versions count up from zero, and around like Go's.
+/// Versions count up from zero and wrap around, as in Go.
 fn check_version(key: &ElementKey, version: u64, current: Option<u64>) -> Result<(), UpdateError> {
     match current {
         None if version != 0 => Err(UpdateError::NewElementVersion { element: key.clone(), version }),
@@ -97,14 +97,14 @@ fn check_version(key: &ElementKey, version: u64, current: Option<u64>) -> Result
 /// Present elements with the changed ones on top.
 struct Overlay<'a> {
     elements: Elements<'a>,
-    /// Channels of Fabric 1.0 have elements without mod_policy, which nobody could ever change. As soon as the
-    /// orderer group has capabilities, each update gives these elements one.
+    /// Channels of Fabric 1.0 have elements without mod_policy, which could never be changed. As soon as the orderer
+    /// group has capabilities, each update gives these elements one.
     default_mod_policy: &'static str,
 }
 
 impl<'a> Overlay<'a> {
     fn new(elements: Elements<'a>) -> Self {
-        // Asked of all elements, also of one that the update takes out of its group: so do peers.
+        // Like peers, this searches all elements, including one that the update removes from its group.
         let capabilities = ElementKey::member(ORDERER, ElementKind::Value, "Capabilities");
         let default_mod_policy = if elements.contains_key(&capabilities) { "Admins" } else { "" };
         Self { elements, default_mod_policy }

@@ -1,7 +1,8 @@
-//! What an update of a channel of type BFT has to keep: the policy BlockValidation is exactly the one that follows
-//! from the consenter mapping, and leaders stay.
+//! The rules for updates of a channel of type BFT.
 //!
-//! Peers compare nothing of this, but a Fabric orderer refuses to order anything else. Contract §2.6, Appendix C 1.
+//! The policy BlockValidation must be exactly the one derived from the consenter mapping, and leader rotation must be
+//! off. Peers do not check this, but a Fabric orderer refuses to order anything else. See
+//! docs/fabric-contract.md#bft-consenters.
 
 use fabric_proto::common::Orderers;
 use fabric_proto::go;
@@ -13,31 +14,31 @@ use thiserror::Error;
 use crate::config::config_tree::{ConfigTree, Group};
 use crate::policy::block_validation::policy_of_mapping;
 
-/// Why a BFT channel cannot get a configuration.
+/// Why a configuration is refused for a BFT channel.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BftUpdateError {
-    /// No mapping.
+    /// The consenter mapping is missing.
     #[error("/Channel/Orderer: the value Orderers, which maps ids to consenters, is missing")]
     NoMapping,
     /// The mapping does not parse.
     #[error("/Channel/Orderer/Orderers: the consenter mapping does not parse")]
     MalformedMapping,
-    /// No policy.
+    /// The policy BlockValidation is missing.
     #[error("/Channel/Orderer: policy BlockValidation is missing")]
     NoBlockValidation,
-    /// Another policy.
+    /// BlockValidation is not the policy derived from the consenter mapping.
     #[error(
         "/Channel/Orderer: policy BlockValidation is not the one that follows from the consenter mapping: change both \
          in one update"
     )]
     BlockValidation,
-    /// No consensus type.
+    /// The value ConsensusType is missing or does not parse.
     #[error("/Channel/Orderer: the value ConsensusType is missing or does not parse")]
     NoConsensusType,
-    /// The options.
+    /// The BFT options do not parse.
     #[error("/Channel/Orderer/ConsensusType: the metadata does not parse as BFT options")]
     MalformedOptions,
-    /// Leaders take turns.
+    /// Leader rotation is on.
     #[error("/Channel/Orderer/ConsensusType: option leader_rotation must be off or unspecified")]
     LeaderRotation,
 }

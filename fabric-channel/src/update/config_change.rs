@@ -1,4 +1,4 @@
-//! Everything an orderer asks of a configuration update, in Fabric's order.
+//! All checks that an orderer applies to a configuration update, in Fabric's order.
 //!
 //! ```text
 //! update               the algorithm: read set, versions, authorisation      peers repeat this
@@ -11,9 +11,10 @@
 //! ```
 //!
 //! A frontend runs this when it admits an update, a replica before it votes for the result, each against the
-//! configuration in force; with [`ExpiryCheck::Skip`] the outcome depends on nothing else. Where Fabric lets a
-//! configuration pass with which its orderers then halt, [`ConfigChange::check_orderable`] does not. Contract §2.2,
-//! §2.4 step 11, §2.6, Appendix C 1 to 6.
+//! configuration in force; with [`ExpiryCheck::Skip`] the outcome depends on nothing else.
+//! [`ConfigChange::check_orderable`] also refuses configurations that Fabric accepts and its orderers then halt on. See
+//! docs/fabric-contract.md#config-transactions, docs/fabric-contract.md#config-transitions and
+//! docs/fabric-contract.md#validation-at-ordering.
 
 use std::sync::Arc;
 
@@ -40,51 +41,51 @@ use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 pub struct ConfigChange {
     proposed: ProposedConfig,
     next: Arc<Bundle>,
-    /// An Idemix MSP that the change brings or defines anew.
+    /// An Idemix MSP that the change adds or redefines.
     new_idemix: Option<String>,
 }
 
 /// Why an update is refused, by the first check it fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChangeError {
-    /// The update.
+    /// The update algorithm refuses it.
     #[error(transparent)]
     Update(#[from] UpdateError),
-    /// Its result.
+    /// The resulting configuration is invalid.
     #[error("the configuration that the update leads to is not valid: {0}")]
     Bundle(#[from] BundleError),
-    /// What this program can do.
+    /// The resulting configuration is not supported by this program.
     #[error("the configuration that the update leads to is not supported: {0}")]
     Resources(#[from] ResourcesError),
-    /// Against the present configuration.
+    /// The resulting configuration may not follow the present one.
     #[error(transparent)]
     Transition(#[from] TransitionError),
-    /// Options and consenters of type etcdraft.
+    /// It breaks a rule for the options or consenters of type etcdraft.
     #[error("/Channel/Orderer/ConsensusType: {0}")]
     RaftMetadata(#[from] RaftMetadataError),
-    /// Maintenance mode.
+    /// It breaks a rule of maintenance mode.
     #[error(transparent)]
     Maintenance(#[from] MaintenanceError),
-    /// Consenters and BlockValidation of type BFT.
+    /// It breaks a rule for the consenters, BlockValidation or options of type BFT.
     #[error(transparent)]
     Bft(#[from] BftUpdateError),
 }
 
-/// What an orderer program has to know of a configuration.
+/// Why an orderer does not support a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ResourcesError {
-    /// No orderer group.
+    /// The configuration has no orderer group.
     #[error("/Channel/Orderer is missing")]
     NoOrdererGroup,
-    /// An orderer capability.
+    /// An orderer capability is unknown.
     #[error("/Channel/Orderer/Capabilities: capability {0:?} is not known")]
     OrdererCapability(String),
-    /// A channel capability.
+    /// A channel capability is unknown.
     #[error("/Channel/Capabilities: capability {0:?} is not known")]
     ChannelCapability(String),
 }
 
-/// Why an update is refused here that Fabric would let pass.
+/// Why this service refuses an update that Fabric would accept.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OrderableError {
     /// Only the sequence would grow.
@@ -93,10 +94,10 @@ pub enum OrderableError {
     /// Orderers would halt, or peers of an older version stop.
     #[error("no orderer could go on with the configuration that the update leads to: {0}")]
     Config(#[from] ConfigError),
-    /// The channel comes to type BFT with what no update of a BFT channel may leave behind.
+    /// The channel changes to type BFT with a configuration that breaks the rules for updates of BFT channels.
     #[error(transparent)]
     Bft(#[from] BftUpdateError),
-    /// One administrator could count as several.
+    /// A signer's certificate is not encoded as it was issued, so one administrator could count as several.
     #[error(
         "the certificate of signature {index} is not as its authority issued it: its own signature is shifted, or has something behind it"
     )]
@@ -104,7 +105,7 @@ pub enum OrderableError {
         /// Position among the signatures, from zero.
         index: usize,
     },
-    /// Whether peers can set it up takes the arithmetic of Idemix to say.
+    /// An Idemix MSP is new or changed. Whether peers can set it up cannot be checked without Idemix arithmetic.
     #[error(
         "MSP {0:?}: new definitions of Idemix MSPs are not ordered, because a wrong one would stop every peer of the channel"
     )]
@@ -120,16 +121,16 @@ pub enum RecomputeError {
     /// The content does not parse.
     #[error("the content of the configuration transaction: {0}")]
     Content(#[from] TreeError),
-    /// No update.
+    /// The transaction has no `last_update`.
     #[error("the transaction does not say which update led to its configuration")]
     NoLastUpdate,
-    /// The update is no envelope.
+    /// `last_update` does not decode as an envelope.
     #[error("the update that led to the configuration: {0}")]
     Envelope(#[from] EnvelopeError),
     /// The update is refused.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// Another result, or the same one in other bytes.
+    /// The recomputed content differs, in meaning or only in encoding.
     #[error("the update that it names leads to another configuration, or to the same one in other bytes")]
     Mismatch,
 }
@@ -159,8 +160,8 @@ impl ConfigChange {
         Ok(Self { proposed, next: Arc::new(next), new_idemix })
     }
 
-    /// Evaluates the update inside a CONFIG transaction, and demands that the transaction hold its result byte for
-    /// byte. What a replica does before it votes.
+    /// Evaluates the update inside a CONFIG transaction and checks that the transaction holds its result byte for byte.
+    /// A replica does this before it votes.
     ///
     /// # Errors
     /// [`RecomputeError`].
@@ -174,8 +175,8 @@ impl ConfigChange {
         Ok(change)
     }
 
-    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, that no signer's
-    /// certificate is misspelled and that no Idemix MSP is new.
+    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, that no
+    /// signer's certificate is encoded non-canonically and that no Idemix MSP is new.
     ///
     /// # Errors
     /// [`OrderableError`].
@@ -184,7 +185,8 @@ impl ConfigChange {
         self.check_result()
     }
 
-    /// What is refused before ordering only. Peers may well take such a change, and earlier releases have ordered them.
+    /// The checks that apply only before ordering. Peers may accept a change that fails them, and earlier releases have
+    /// ordered such changes.
     pub(crate) fn check_precautions(&self) -> Result<(), OrderableError> {
         if let Some(id) = &self.new_idemix {
             return Err(OrderableError::Idemix(id.clone()));
@@ -192,7 +194,7 @@ impl ConfigChange {
         self.proposed.misspelled_signer().map_or(Ok(()), |index| Err(OrderableError::Spelling { index }))
     }
 
-    /// What is refused after ordering, too.
+    /// The checks that also apply after ordering.
     pub(crate) fn check_result(&self) -> Result<ChannelConfig, OrderableError> {
         if let (false, Some(element)) = (self.proposed.has_effect(), self.proposed.changed().first()) {
             return Err(OrderableError::NoEffect(element.clone()));
@@ -211,7 +213,7 @@ impl ConfigChange {
         &self.proposed
     }
 
-    /// The next configuration, taken apart.
+    /// The next configuration, parsed and validated.
     #[must_use]
     pub fn next(&self) -> &Arc<Bundle> {
         &self.next
@@ -229,7 +231,7 @@ fn check_resources(next: &Bundle) -> Result<&OrdererGroup, ResourcesError> {
     Ok(orderer)
 }
 
-/// The sign of the tick is the one option that Fabric does not look at.
+/// The sign of the tick is the one option that Fabric does not check.
 fn check_tick(metadata: &ConfigMetadata) -> Result<(), OrderableError> {
     let Some(options) = &metadata.options else {
         return Ok(());

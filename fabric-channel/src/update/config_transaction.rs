@@ -1,14 +1,15 @@
-//! CONFIG envelopes: made by the frontend that admits an update, judged by every replica before it votes.
+//! CONFIG envelopes, which a frontend builds from an update for every replica to verify before it votes.
 //!
 //! ```text
 //! CONFIG_UPDATE -> ConfigChange::evaluate -> wrap    at the frontend: the result, signed with an identity of the
 //!                                                    channel, since peers check the envelope's creator too
-//! CONFIG -> verify -> the next ChannelConfig         at every replica: nothing is believed, everything recomputed
+//! CONFIG -> verify -> the next ChannelConfig         at every replica: nothing is trusted, everything is recomputed
 //! ```
 //!
-//! One form and no other is ordered, so a faulty frontend or leader has nothing to vary but nonce, time, creator and
-//! signature. Deterministic: two replicas with the same configuration come to the same verdict, whatever their clocks
-//! say. Contract §2.2, §2.3, §2.6.
+//! Only one encoding is ordered, so a faulty frontend or leader can vary nothing but nonce, time, creator and
+//! signature. Verification is deterministic: two replicas with the same configuration reach the same verdict, whatever
+//! their clocks say. See docs/fabric-contract.md#config-transactions and
+//! docs/fabric-contract.md#validation-at-ordering.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ use crate::filters::{self, FilterReject};
 use crate::update::config_change::{ConfigChange, OrderableError, RecomputeError};
 use crate::update::consenter_set::{self, MoveError};
 
-/// Signs for the frontend that wraps: an MSP identity that is valid in the channel.
+/// The frontend's signer of CONFIG envelopes: an MSP identity that is valid in the channel.
 pub trait EnvelopeSigner {
     /// The identity as a marshalled `SerializedIdentity`.
     fn creator(&self) -> Bytes;
@@ -39,7 +40,7 @@ pub trait EnvelopeSigner {
     fn sign(&self, payload: &[u8]) -> Result<Bytes, SignError>;
 }
 
-/// Why nothing could be signed.
+/// Why signing failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("cannot sign: {0}")]
 pub struct SignError(pub String);
@@ -47,10 +48,10 @@ pub struct SignError(pub String);
 /// Why a CONFIG envelope must not be ordered.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConfigTransactionReject {
-    /// Another kind of envelope.
+    /// The envelope is not of type CONFIG.
     #[error("the envelope is of header type {0}, not CONFIG (1)")]
     Type(i32),
-    /// For another channel.
+    /// The envelope names another channel.
     #[error("the envelope is for channel {named:?}, not for {channel}")]
     Channel {
         /// The channel in its header.
@@ -58,13 +59,13 @@ pub enum ConfigTransactionReject {
         /// The channel it was submitted to.
         channel: ChannelId,
     },
-    /// Another spelling of an envelope.
+    /// The envelope is not in canonical form.
     #[error(transparent)]
     Canonical(#[from] CanonicalError),
-    /// Headers with what peers refuse, or with what no orderer writes.
+    /// The headers hold something that peers refuse or that no orderer writes.
     #[error("the headers are not those of a CONFIG envelope: {0}")]
     Form(&'static str),
-    /// A filter.
+    /// An admission filter rejects the envelope.
     #[error(transparent)]
     Filter(#[from] FilterReject),
     /// The content does not parse.
@@ -78,19 +79,19 @@ pub enum ConfigTransactionReject {
         /// Sequence in the transaction.
         found: u64,
     },
-    /// Not what its own update leads to.
+    /// The content is not the result of the update in it.
     #[error(transparent)]
     Recompute(#[from] RecomputeError),
-    /// No orderer could go on with it.
+    /// The resulting configuration cannot be ordered.
     #[error(transparent)]
     Orderable(#[from] OrderableError),
-    /// It cannot be ordered by the consenters that it names after the present ones.
+    /// The channel cannot move from its present consenters to the new ones.
     #[error(transparent)]
     Move(#[from] MoveError),
 }
 
-/// The CONFIG envelope around the result of an update, canonical, as contract 2.2 step 3. `nonce` has to be random,
-/// `seconds` is the time since 1970.
+/// Wraps the result of an update in a canonical CONFIG envelope (docs/fabric-contract.md#config-transactions). `nonce`
+/// has to be random; `seconds` is the time since 1970.
 ///
 /// # Errors
 /// [`SignError`] of the signer.
@@ -107,13 +108,13 @@ pub fn wrap(
     Ok(canonical::encode(&payload, &signature))
 }
 
-/// What every replica demands of a CONFIG envelope under the configuration in force, and the configuration that it
-/// leads to: the form that [`wrap`] gives it, a creator who may write, content equal to its own recomputation byte for
-/// byte, a result that can be ordered, by the same consenters as now or by others with enough of the present ones
-/// among them.
+/// Verifies a CONFIG envelope under the configuration in force, as every replica does, and returns the next
+/// configuration. The envelope must have the form that [`wrap`] gives it and a creator with write permission. Its
+/// content must equal the recomputed one byte for byte. The result must be orderable, by the present consenters or by a
+/// set that keeps enough of them.
 ///
 /// # Errors
-/// [`ConfigTransactionReject`], the first demand that is not met.
+/// [`ConfigTransactionReject`], the first check that fails.
 pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<ChannelConfig>, ConfigTransactionReject> {
     let digest = envelope.digest();
     if let Some(next) = current.known_successor(&digest) {
@@ -125,11 +126,12 @@ pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<Channe
     Ok(next)
 }
 
-/// As [`verify`], for an envelope that has been ordered: a misspelled certificate or a new Idemix MSP is no reason to pass it over. Replicas of
-/// an earlier release make a block of it, and may have done so before this one reads its journal again.
+/// As [`verify`], for an envelope that has been ordered: accepts a non-canonical signer certificate and a new Idemix
+/// MSP. Replicas of an earlier release make a block of such an envelope, and may have done so before this one replays
+/// its journal.
 ///
 /// # Errors
-/// [`ConfigTransactionReject`], the first demand that is not met.
+/// [`ConfigTransactionReject`], the first check that fails.
 pub fn verify_ordered(
     current: &ChannelConfig,
     envelope: &Envelope,
@@ -139,7 +141,7 @@ pub fn verify_ordered(
         return Ok(next);
     }
     let (change, next) = recompute(current, envelope)?;
-    // What is remembered is an answer for `verify`, too.
+    // `verify` uses the same cache, so only a result that it would accept may enter.
     if change.check_precautions().is_ok() {
         current.remember_successor(digest, &next);
     }
@@ -179,14 +181,14 @@ fn check_form(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Config
     }
     let seconds = envelope.channel_header().timestamp.as_ref().map(|timestamp| timestamp.seconds);
     let seconds = seconds.ok_or(ConfigTransactionReject::Form("there is no timestamp"))?;
-    // Writing the payload anew says it all at once: no epoch, no version, no other field, no other spelling.
+    // Comparing with a rebuilt payload excludes an epoch, a version, any other field and any other encoding.
     if payload(channel.as_str(), seconds, signer, envelope.data().clone()) != envelope.payload()[..] {
         return Err(ConfigTransactionReject::Form("there is more in them than type, channel, time, creator and nonce"));
     }
     Ok(())
 }
 
-/// Said for itself, because it is what happens to honest frontends when two updates meet.
+/// A separate check with its own error, because correct frontends fail it when two updates race.
 fn check_sequence(current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigTransactionReject> {
     let content = ConfigContent::decode(envelope.data())?;
     let found = content.config.map_or(0, |config| config.sequence);

@@ -1,9 +1,9 @@
-//! Whether the same nodes order a channel before and after an update, and if not, whether it may move to others.
+//! The rules for changing the set of consenters of a channel.
 //!
-//! An ordering group is fixed for life: its members are the consenters with their pinned keys. Another host, port or
-//! certificate with the same key concerns only how a member is reached. Another set moves the channel to another group
-//! (protocol.md, Succession): its members take over what the old ones agreed on last. For that a quorum of the old ones
-//! has to be among them, so that whatever the old group promised is known to enough of the new one.
+//! An ordering group never changes: its members are the consenters with their pinned keys. Another host, port or
+//! certificate with the same key affects only how a member is reached. Another set moves the channel to another group
+//! (PROTOCOL.md, Succession), whose members continue from the last decision of the old one. They must include a quorum
+//! of the old members, so that enough of them know what the old group committed to.
 
 use thiserror::Error;
 
@@ -14,36 +14,36 @@ use crate::policy::block_validation::bft_quorum;
 /// Why a channel cannot move to these consenters.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MoveError {
-    /// Too few of the present consenters go along.
+    /// Too few of the present consenters remain.
     #[error(
         "the update keeps {kept} of {} consenters, but a channel moves only with a quorum of them, {needed} \
          ({}): do it in steps", .kept + .lost.len(), describe(.lost)
     )]
     TooFewKept {
-        /// How many stay.
+        /// How many consenters remain.
         kept: usize,
-        /// How many have to.
+        /// How many must remain: a quorum of the present ones.
         needed: usize,
-        /// Who does not stay, or comes with another key.
+        /// Ids of the consenters that are removed or get another key.
         lost: Vec<u32>,
     },
-    /// Two of them have one key, so one could speak as the other.
+    /// Two consenters have the same key, so one could impersonate the other.
     #[error("consenters {0} and {1} would have the same key")]
     SharedKey(u32, u32),
-    /// They could not sign blocks that anybody takes, and no later update could heal that.
+    /// The consenters could not satisfy BlockValidation, and no later update could repair that.
     #[error(
         "no block would be valid after it: the policy /Channel/Orderer/BlockValidation asks for more signatures than the \
          {consenters} consenters can give ({}): change both in one update", needed_text(*.needed)
     )]
     TooFewSigners {
-        /// How many there are.
+        /// The number of consenters after the update.
         consenters: usize,
-        /// How many would have to sign, if any number would do.
+        /// The number of signers that the policy needs; none if it cannot be satisfied.
         needed: Option<usize>,
     },
 }
 
-/// Are they the same consenters: the same consensus type, and the same ids with the same pinned keys?
+/// True if both have the same consensus type and the same consenter ids with the same pinned keys.
 #[must_use]
 pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let members = |config: &ChannelConfig| -> Vec<_> {
@@ -52,7 +52,7 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     is_bft(current) == is_bft(next) && members(current) == members(next)
 }
 
-/// Demands that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
+/// Checks that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
 /// quorum of the present ones is among them, and they are enough for its policy BlockValidation.
 ///
 /// # Errors
@@ -76,7 +76,7 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
     Ok(())
 }
 
-/// Who of `next` was a consenter before, by id.
+/// The ids in `next` of the consenters that `current` has too.
 #[must_use]
 pub fn kept(current: &ChannelConfig, next: &ChannelConfig) -> Vec<u32> {
     let before = |member: &&Consenter| current.consenters().iter().any(|old| is_one(old, member, current, next));
@@ -87,8 +87,8 @@ fn is_kept(member: &Consenter, current: &ChannelConfig, next: &ChannelConfig) ->
     next.consenters().iter().any(|then| is_one(member, then, current, next))
 }
 
-/// Is it one and the same node? On type etcdraft the ids are mere positions, so only keys tell; where the type changes, the
-/// key of its TLS certificate does.
+/// True if both are the same node. On type etcdraft ids are only positions, so keys are compared. When the type
+/// changes, the keys of the server TLS certificates are compared.
 fn is_one(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &ChannelConfig) -> bool {
     match (is_bft(current), is_bft(next)) {
         (true, true) => now.id == then.id && now.pinned_key() == then.pinned_key(),

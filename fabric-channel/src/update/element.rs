@@ -8,10 +8,10 @@ use std::fmt;
 use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::is_legal_name;
 
-/// What an element is.
+/// Whether an element is a group, a value or a policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ElementKind {
-    /// An inner node.
+    /// A group, which is an inner node of the tree.
     Group,
     /// A leaf with a value.
     Value,
@@ -19,7 +19,7 @@ pub enum ElementKind {
     Policy,
 }
 
-/// Where an element stands; prints as `value /Channel/Orderer/BatchSize`.
+/// The kind and path of an element; prints as `value /Channel/Orderer/BatchSize`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ElementKey {
     path: String,
@@ -34,10 +34,10 @@ pub(crate) enum Element<'a> {
     Policy(&'a PolicyEntry),
 }
 
-/// Elements by place. A group comes before its members.
+/// Elements by key. A group comes before its members.
 pub(crate) type Elements<'a> = BTreeMap<ElementKey, Element<'a>>;
 
-/// A name that no element may have, and where it stands.
+/// An illegal element name, with its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct IllegalName {
     pub(crate) group: String,
@@ -55,13 +55,13 @@ impl ElementKey {
         Self { path: format!("{group}/{name}"), kind }
     }
 
-    /// Absolute, beginning with `/Channel`.
+    /// The absolute path, beginning with `/Channel`.
     #[must_use]
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// What the element is.
+    /// Whether an element is a group, a value or a policy.
     #[must_use]
     pub fn kind(&self) -> ElementKind {
         self.kind

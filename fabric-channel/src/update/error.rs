@@ -1,4 +1,4 @@
-//! Why an update is refused, in words that say what to do about it.
+//! The reasons for which an update is refused, with texts that say what to do.
 
 use std::fmt;
 
@@ -12,19 +12,19 @@ use crate::limits::UPDATE_SIGNATURES_MAX;
 /// Why an update is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum UpdateError {
-    /// Another kind of envelope.
+    /// The envelope is not of type CONFIG_UPDATE.
     #[error("the envelope is of header type {header_type}, not CONFIG_UPDATE (2)")]
     NotAnUpdate {
         /// The type in the header.
         header_type: i32,
     },
-    /// The data of the envelope.
+    /// The data of the envelope is not a `ConfigUpdateEnvelope`.
     #[error("the data of the envelope does not parse as a signed configuration update")]
     MalformedData,
-    /// The update itself.
+    /// The `ConfigUpdate` does not parse.
     #[error("the configuration update: {0}")]
     Malformed(#[from] TreeError),
-    /// For another channel.
+    /// The update names another channel.
     #[error("the update is for channel {named:?}, not for {channel:?}")]
     WrongChannel {
         /// The channel in the update.
@@ -35,66 +35,66 @@ pub enum UpdateError {
     /// A name that no element may have.
     #[error("the {set} has a {kind} with the name {name:?} in {group}: names are made of a-z, A-Z, 0-9, '.' and '-'")]
     IllegalName {
-        /// Which set.
+        /// The set that holds the element.
         set: UpdateSet,
-        /// What has that name.
+        /// The kind of the element.
         kind: ElementKind,
-        /// The group it stands in.
+        /// Path of the group that holds the element.
         group: String,
-        /// The name.
+        /// The illegal name.
         name: String,
     },
-    /// The author saw an element that does not exist.
+    /// The read set has an element that does not exist.
     #[error("the update was made from a configuration with {element}, which this channel does not have")]
     ReadUnknown {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
     },
-    /// The author saw another version.
+    /// The read set has an element at another version than the present one.
     #[error(
         "the update was made when {element} had version {version}, it has version {current} now: make it anew from \
          the latest configuration"
     )]
     ReadVersion {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the read set.
         version: u64,
         /// The version in the configuration.
         current: u64,
     },
-    /// Too many signatures.
+    /// The update has more than [`UPDATE_SIGNATURES_MAX`] signatures.
     #[error("the update has {0} signatures, more than {UPDATE_SIGNATURES_MAX}")]
     TooManySignatures(usize),
-    /// A signature that does not say who made it.
+    /// The header of a signature does not parse.
     #[error("the header of signature {index} does not parse")]
     MalformedSignatureHeader {
-        /// Position, from zero.
+        /// Position among the signatures, from zero.
         index: usize,
     },
-    /// The sets are equal.
+    /// No version in the write set differs from the read set.
     #[error("the update changes nothing: no version in its write set differs from the read set")]
     EmptyDelta,
     /// A changed element without mod_policy.
     #[error("{element}: the update leaves its mod_policy empty")]
     ModPolicyEmpty {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
     },
     /// A changed element whose mod_policy cannot be a policy path.
     #[error("{element}: its new mod_policy {mod_policy:?} is no path of a policy, because of the part {part:?}")]
     ModPolicyIllegal {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
-        /// The policy it shall have.
+        /// The new `mod_policy`.
         mod_policy: String,
-        /// The first part that is no legal name.
+        /// The first part that is not a legal name.
         part: String,
     },
     /// A new element that does not begin at version zero.
     #[error("{element} does not exist yet and must begin with version 0, not {version}")]
     NewElementVersion {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the write set.
         version: u64,
@@ -105,25 +105,25 @@ pub enum UpdateError {
         .current.wrapping_add(1)
     )]
     WrongVersion {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the write set.
         version: u64,
         /// The version in the configuration.
         current: u64,
     },
-    /// The element's present mod_policy names no policy, so nobody can change it.
+    /// The element's present mod_policy names no policy, so the element cannot be changed.
     #[error(
         "{element} cannot be changed: its mod_policy {mod_policy:?} names no policy of this channel; change the group \
          that lists it instead"
     )]
     ModPolicyMissing {
-        /// The element.
+        /// Kind and path of the element at fault.
         element: ElementKey,
-        /// The policy it has.
+        /// The present `mod_policy`.
         mod_policy: String,
     },
-    /// Signatures are missing.
+    /// The signatures do not satisfy the `mod_policy` of every changed element.
     #[error(transparent)]
     NotAuthorised(Box<Unauthorised>),
 }
@@ -131,14 +131,14 @@ pub enum UpdateError {
 /// One of the two sets of an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpdateSet {
-    /// What the author saw.
+    /// The read set: the versions that the update was computed from, which must still hold.
     Read,
-    /// What shall be.
+    /// The write set: the elements after the update.
     Write,
 }
 
 impl UpdateError {
-    /// Where Fabric's orderer says that an update failed; clients and scripts look for these words.
+    /// The step at which Fabric's orderer reports this failure; clients and scripts match these words.
     #[must_use]
     pub fn step(&self) -> &'static str {
         match self {

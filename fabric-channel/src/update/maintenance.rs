@@ -1,8 +1,8 @@
-//! Maintenance mode: how a channel changes its consensus type without anybody writing to it meanwhile.
+//! Maintenance mode: how a channel changes its consensus type while ordinary writes are blocked.
 //!
-//! Going in and coming out may change nothing but the state; the type changes only in between, and only from
-//! etcdraft to BFT, consenter by consenter. What counts as a change is what the *write set* of the update mentions,
-//! but policies are not looked at (contract Appendix C 5). Contract §2.5.
+//! Entering and leaving may change nothing but the state; the type changes only in between, and only from etcdraft to
+//! BFT, consenter by consenter. What counts as a change is what the *write set* of the update mentions, but policies
+//! are ignored. See docs/fabric-contract.md#maintenance-mode.
 
 use fabric_proto::common::Consenter as BftConsenter;
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter as RaftConsenter};
@@ -18,7 +18,7 @@ use crate::config::orderer_group::OrdererGroup;
 /// Why the state or type of consensus cannot change in this way.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MaintenanceError {
-    /// Maintenance is not known on this channel.
+    /// The orderer capabilities do not support maintenance.
     #[error("the consensus {what} cannot change without orderer capability V1_4_2 or later")]
     Capability {
         /// `state` or `type`.
@@ -31,7 +31,7 @@ pub enum MaintenanceError {
         from: String,
         /// Name of the next state.
         to: String,
-        /// What it changes.
+        /// A description of the other change.
         what: &'static str,
     },
     /// The type changes outside of maintenance.
@@ -45,7 +45,7 @@ pub enum MaintenanceError {
         /// The next type.
         to: String,
     },
-    /// A way that nobody can go.
+    /// The new type is not BFT.
     #[error("the consensus type cannot go from {from:?} to {to:?}: only the way to \"BFT\" is open")]
     Target {
         /// The present type.
@@ -56,13 +56,13 @@ pub enum MaintenanceError {
     /// The BFT options do not parse.
     #[error("/Channel/Orderer/ConsensusType: the metadata does not parse as BFT options")]
     MalformedOptions,
-    /// The BFT options do not fit together.
+    /// The BFT options are invalid.
     #[error("/Channel/Orderer/ConsensusType: {0}")]
     Options(#[from] OptionsFlaw),
-    /// Nobody would order.
+    /// There are no consenters.
     #[error("/Channel/Orderer/Orderers: there are no consenters")]
     NoConsenters,
-    /// Not the same consenters.
+    /// The numbers of BFT and etcdraft consenters differ.
     #[error("/Channel/Orderer/Orderers: {bft} consenters for type BFT, but {raft} for type etcdraft")]
     ConsenterCount {
         /// Consenters in the mapping.
@@ -76,7 +76,7 @@ pub enum MaintenanceError {
          {address}"
     )]
     ConsenterMissing {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
     },
 }
@@ -161,7 +161,7 @@ fn check_type_change(current: &OrdererGroup, next: &OrdererGroup) -> Result<(), 
     check_consenters(current, next)
 }
 
-/// Each etcdraft consenter has to go on as a BFT consenter.
+/// Each etcdraft consenter has to continue as a BFT consenter.
 fn check_consenters(current: &OrdererGroup, next: &OrdererGroup) -> Result<(), MaintenanceError> {
     let raft = go::decode::<ConfigMetadata>(current.consensus_type.metadata.clone()).unwrap_or_default().consenters;
     let bft = next.consenter_mapping.as_ref().map_or(&[][..], |mapping| &mapping.consenter_mapping);

@@ -1,8 +1,9 @@
-//! Changes of the metadata of type etcdraft: options, consenters, one consenter at a time.
+//! The rules for updates of the metadata of type etcdraft.
 //!
-//! Two of Fabric's rules are not here. That enough of the consenters be running is a matter of the moment, not of
-//! the configuration. And a consenter that stays may have an expired certificate of any issuer with Fabric, here its
-//! issuer has to be known all the same. Contract §2.6, Appendix C 4.
+//! They cover options and consenters, of which only one may change at a time. Two differ from Fabric's. Whether enough
+//! consenters are running is not checked, because that does not follow from the configuration. And Fabric accepts an
+//! expired certificate of any issuer for a consenter that stays, whereas here its issuer must still be known. See
+//! docs/fabric-contract.md#raft-consenters.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +22,9 @@ use crate::x509::error::CertificateError;
 /// Whether a new consenter's certificate may have expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpiryCheck {
-    /// It may: recomputation has to give the same result at any time, on every replica.
+    /// Expiry is not checked: recomputation has to give the same result at any time, on every replica.
     Skip,
-    /// It must be valid now. For the admission of an update, which one frontend decides once.
+    /// The certificate must be valid now. For the admission of an update, which one frontend decides once.
     At {
         /// Now, in seconds since the Unix epoch.
         now_unix_s: i64,
@@ -33,16 +34,16 @@ pub enum ExpiryCheck {
 /// Why a channel of type etcdraft cannot get this consensus metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RaftMetadataError {
-    /// A type that no orderer stands in for.
+    /// The next type is neither etcdraft nor BFT.
     #[error("type {0:?} cannot follow type \"etcdraft\"")]
     Type(String),
     /// Type BFT without endpoints.
     #[error("type BFT needs Endpoints of every orderer organization, {0} has none")]
     NoEndpoints(String),
-    /// The present metadata is unusable, so no change can be judged.
+    /// The present metadata is unusable, so no change can be validated.
     #[error("the present metadata of type etcdraft is empty or does not parse")]
     Present,
-    /// The metadata.
+    /// The new metadata does not parse.
     #[error("the metadata does not parse as etcdraft metadata")]
     Malformed,
     /// The options are absent.
@@ -59,36 +60,36 @@ pub enum RaftMetadataError {
         /// Ticks between heartbeats.
         heartbeat: u32,
     },
-    /// The tick is no duration.
+    /// The tick interval is zero or not a duration.
     #[error("option tick_interval: {0}")]
     TickInterval(DurationError),
-    /// Nobody orders.
+    /// There are no consenters.
     #[error("there are no consenters")]
     NoConsenters,
     /// A certificate does not parse.
     #[error("consenter {address}: its {what} TLS certificate: {why}")]
     Certificate {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
         /// `client` or `server`.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why the certificate does not parse.
         why: CertificateError,
     },
-    /// A certificate of nobody known.
+    /// No TLS authority of an orderer organization accepts a certificate.
     #[error("consenter {address}: its {what} TLS certificate is not accepted by the orderer organizations: {why}")]
     Issuer {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
         /// `client` or `server`.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why the certificate has no valid chain.
         why: ChainError,
     },
     /// A new consenter's certificate is not valid now.
     #[error("consenter {address}: its {what} TLS certificate, or that of its issuer, has expired or is not yet valid")]
     Expired {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
         /// `client` or `server`.
         what: &'static str,
@@ -96,17 +97,17 @@ pub enum RaftMetadataError {
     /// Two consenters with one certificate.
     #[error("consenter {address} has a TLS certificate of another consenter")]
     Duplicate {
-        /// `host:port`.
+        /// The consenter's `host:port`.
         address: String,
     },
-    /// Too much at once.
+    /// More than one consenter is added, or more than one removed.
     #[error(
         "only one consenter can be added, removed or replaced at a time; the update adds {added}, removes {removed}"
     )]
     SeveralChanges {
-        /// New consenters.
+        /// The number of added consenters.
         added: usize,
-        /// Consenters that are gone.
+        /// The number of removed consenters.
         removed: usize,
     },
 }
@@ -170,7 +171,7 @@ fn check_options(options: Option<&Options>) -> Result<(), RaftMetadataError> {
     if election <= heartbeat {
         return Err(RaftMetadataError::ElectionTick { election, heartbeat });
     }
-    // A negative interval passes, as in Fabric; what an orderer makes of it is judged elsewhere.
+    // A negative interval passes, as in Fabric; `ConfigChange::check_orderable` refuses it.
     let magnitude = options.tick_interval.strip_prefix('-').filter(|rest| !rest.starts_with(['+', '-']));
     go_duration::parse_positive(magnitude.unwrap_or(&options.tick_interval))
         .map_err(RaftMetadataError::TickInterval)?;
@@ -209,7 +210,7 @@ fn check_certificates(
     Ok(())
 }
 
-/// No certificate, client or server, stands in two consenters.
+/// Checks that no two consenters share a certificate, client or server.
 fn check_duplicates(consenters: &[Consenter]) -> Result<(), RaftMetadataError> {
     let mut seen: BTreeSet<&Bytes> = BTreeSet::new();
     for consenter in consenters {
@@ -222,8 +223,8 @@ fn check_duplicates(consenters: &[Consenter]) -> Result<(), RaftMetadataError> {
     Ok(())
 }
 
-/// The added consenter, if there is one. Consenters are known by their client certificates; one that goes while
-/// another comes is a replacement.
+/// The added consenter, if there is one. Consenters are identified by their client certificates; one removal with one
+/// addition is a replacement.
 fn changes<'a>(old: &[Consenter], new: &'a [Consenter]) -> Result<Option<&'a Consenter>, RaftMetadataError> {
     let is_in = |consenters: &[Consenter], wanted: &Consenter| {
         consenters.iter().any(|consenter| consenter.client_tls_cert == wanted.client_tls_cert)

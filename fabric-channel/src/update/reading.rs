@@ -1,4 +1,4 @@
-//! From a CONFIG_UPDATE envelope to the update in it.
+//! Parsing of the update in a CONFIG_UPDATE envelope.
 
 use bytes::Bytes;
 use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, SignatureHeader};
@@ -10,7 +10,7 @@ use crate::config::config_tree::{Decoder, Group, TreeError, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 use crate::msp::manager::SignedData;
 
-/// An update with its signatures, nothing of it checked.
+/// A parsed update with its signatures, not yet validated.
 pub(super) struct Update {
     pub(super) channel_id: String,
     pub(super) read_set: Option<Group>,
@@ -82,7 +82,7 @@ impl Signatures {
     }
 }
 
-/// A map from texts to bytes that nobody reads; only its form counts.
+/// An entry of the unused map `isolated_data`; it only has to parse.
 fn check_isolated_data(entry: &[u8]) -> Result<(), TreeError> {
     for field in wire::fields(entry) {
         let field: Field<'_> = field?;

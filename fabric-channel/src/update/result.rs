@@ -1,4 +1,4 @@
-//! What an update leads to.
+//! The result of an authorised update.
 
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, canonical, common, go};
@@ -29,7 +29,7 @@ impl ProposedConfig {
         envelope: &Envelope,
     ) -> Self {
         let has_effect = current.tree().root.as_ref() != Some(&root);
-        // Sequences count around like Go's; nobody will live to see it.
+        // The sequence wraps around as in Go, which never happens in practice.
         let config = ConfigTree { sequence: current.sequence().wrapping_add(1), root: Some(root) };
         let last_update =
             common::Envelope { payload: envelope.payload().clone(), signature: envelope.signature().clone() };
@@ -48,7 +48,7 @@ impl ProposedConfig {
         ConfigContent { config: Some(self.config.clone()), last_update: Some(self.last_update.clone()) }
     }
 
-    /// The serialised identities of those who signed.
+    /// The serialised identities of the signers.
     pub(crate) fn signers(&self) -> Vec<Vec<u8>> {
         let update = canonical::encode(&self.last_update.payload, &self.last_update.signature);
         let update = Envelope::decode(update).ok().and_then(|envelope| Update::read(&envelope).ok());
@@ -56,7 +56,7 @@ impl ProposedConfig {
         signatures.signed_data().iter().map(|signed| signed.identity.to_vec()).collect()
     }
 
-    /// The first of those who signed whose certificate is spelled as no authority issues it.
+    /// The position of the first signer whose certificate is not encoded as an authority issues it.
     pub(crate) fn misspelled_signer(&self) -> Option<usize> {
         self.signers().iter().position(|signer| {
             let identity = go::decode::<SerializedIdentity>(&signer[..]).ok();
@@ -71,8 +71,8 @@ impl ProposedConfig {
         &self.changed
     }
 
-    /// False if nothing but the sequence changes: all changed elements are new ones that no group lists. Anybody who
-    /// may write to the channel can make such an update, without any signature of an administrator.
+    /// False if nothing but the sequence changes: all changed elements are new ones that no group lists. Any writer of
+    /// the channel can make such an update, without any signature of an administrator.
     #[must_use]
     pub fn has_effect(&self) -> bool {
         self.has_effect

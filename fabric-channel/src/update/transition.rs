@@ -1,7 +1,8 @@
 //! Which valid configuration may follow which.
 //!
-//! One rule of Fabric's is not repeated: that every orderer organization has endpoints when capability V3_0 comes.
-//! A configuration with V3_0 and without them is not valid in the first place. Contract §2.4 step 11.
+//! One rule of Fabric's is not repeated: that every orderer organization has endpoints when capability V3_0 comes. A
+//! configuration with V3_0 and without them is not valid in the first place. See
+//! docs/fabric-contract.md#config-transitions.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,13 @@ use crate::config::orderer_group::OrdererGroup;
 /// Why a valid configuration cannot follow the present one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TransitionError {
-    /// A group that has to stay.
+    /// The update removes a group that must stay.
     #[error("/Channel/{0} must not be removed")]
     GroupRemoved(&'static str),
-    /// System channels are gone.
+    /// The update adds the group Consortiums, but system channels are no longer supported.
     #[error("/Channel/Consortiums cannot be added")]
     ConsortiumsAdded,
-    /// Another consensus type, on a channel that does not know migration.
+    /// Another consensus type, on a channel that does not support migration.
     #[error(
         "/Channel/Orderer/ConsensusType: the type cannot change from {from:?} to {to:?} without channel capability \
          V1_4_2 or later"
@@ -30,7 +31,7 @@ pub enum TransitionError {
         /// The next type.
         to: String,
     },
-    /// An organization keeps its MSP ID for life.
+    /// The update changes the MSP ID of an organization.
     #[error("{path}: the MSP ID cannot change from {from:?} to {to:?}; remove the organization and add another")]
     MspId {
         /// Path of the organization.

@@ -5,36 +5,36 @@ use std::fmt;
 use super::element::ElementKey;
 use crate::policy::shortfall::Shortfall;
 
-/// Which elements an update may not change, and what its signatures are worth.
+/// The elements that an update is not authorised to change, with a report on its signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unauthorised {
     /// The elements, the first few of them. Never empty.
     pub elements: Vec<UnauthorisedElement>,
-    /// How many more there are.
+    /// The number of further unauthorised elements.
     pub more: usize,
     /// The signatures of the update in order, the first few of them.
     pub signatures: Vec<SignatureReport>,
-    /// How many more there are.
+    /// The number of further signatures.
     pub more_signatures: usize,
 }
 
 /// An element whose policy is not satisfied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnauthorisedElement {
-    /// The element.
+    /// Kind and path of the element at fault.
     pub element: ElementKey,
     /// Its present `mod_policy`, as written.
     pub mod_policy: String,
     /// The policy's absolute path.
     pub policy_path: String,
-    /// What is missing.
+    /// Which signatures the policy still needs.
     pub shortfall: Shortfall,
 }
 
 /// One signature of an update.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignatureReport {
-    /// Who claims to have signed: MSP and subject, as far as they can be read.
+    /// The claimed signer: MSP and subject, as far as they can be read.
     pub signer: String,
     /// Why the signature does not count; none if it does.
     pub flaw: Option<String>,

@@ -1,4 +1,4 @@
-//! What a peer does to a CONFIG transaction before it looks at the new configuration.
+//! The validation that a peer applies to a CONFIG transaction before it parses the new configuration.
 
 use fabric_proto::{Envelope, EnvelopeError, canonical};
 use thiserror::Error;
@@ -11,10 +11,10 @@ use crate::config::content::ConfigContent;
 /// Why peers refuse a CONFIG transaction; they stop at it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ValidationError {
-    /// No configuration.
+    /// The transaction holds no configuration.
     #[error("there is no configuration in the transaction")]
     NoConfig,
-    /// Not the next sequence.
+    /// The configuration does not have the next sequence number.
     #[error("the channel is at config sequence {current}, so {found} cannot be next")]
     Sequence {
         /// Sequence of the present configuration.
@@ -22,21 +22,21 @@ pub enum ValidationError {
         /// Sequence in the transaction.
         found: u64,
     },
-    /// No update.
+    /// The transaction has no `last_update`.
     #[error("the transaction does not say which update led to its configuration")]
     NoLastUpdate,
-    /// The update is no envelope.
+    /// `last_update` does not decode as an envelope.
     #[error("the update that led to the configuration: {0}")]
     Envelope(#[from] EnvelopeError),
     /// The update is refused.
     #[error(transparent)]
     Update(#[from] UpdateError),
-    /// Another result.
+    /// The update leads to another configuration than the one in the transaction.
     #[error("the update that it names leads to another configuration")]
     ResultMismatch,
 }
 
-/// Judges the content of a CONFIG transaction as a peer does that has the configuration `current`.
+/// Validates the content of a CONFIG transaction as a peer with the configuration `current` does.
 ///
 /// # Errors
 /// [`ValidationError`].

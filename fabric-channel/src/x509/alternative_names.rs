@@ -18,7 +18,7 @@ pub(crate) struct AlternativeNames {
 }
 
 impl AlternativeNames {
-    /// None if a name is malformed. Those of other kinds are passed over.
+    /// None if a name is malformed. Those of other kinds are skipped.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let mut names = Elements::new(value).inside(der::SEQUENCE)?;
         let mut read = Self { raw: Bytes::copy_from_slice(value), ..Self::default() };

@@ -1,9 +1,8 @@
 //! An X.509 certificate, parsed once.
 //!
-//! Owns the reading of PEM and DER, the facts that MSP rules ask about, and *sanitising*: a certificate whose own
-//! ECDSA signature has a high S value is rewritten to the low one, because identities are compared and hashed by
-//! their bytes and anyone can flip `s`. Contract §7.4 steps 1 to 3. Chains are built in `chain.rs`; nothing here
-//! trusts anything.
+//! Parses PEM and DER and keeps the fields that MSP rules need (docs/fabric-contract.md#identity-validation, steps 1 to
+//! 3). Parsing includes the check that the public key is usable. It establishes no trust: `msp/chain.rs` builds the
+//! chains.
 //!
 //! What counts as malformed follows Go's parser where peers would notice: trailing bytes, a negative serial number,
 //! differing inner and outer signature algorithms, a repeated extension, a known extension that does not parse.
@@ -131,7 +130,7 @@ impl Certificate {
         &self.0.issuer.der
     }
 
-    /// The subject for people to read, for example in an error.
+    /// The subject for display, for example in an error.
     #[must_use]
     pub fn subject_text(&self) -> &str {
         &self.0.subject_text
@@ -161,7 +160,8 @@ impl Certificate {
         self.0.not_before_unix_s
     }
 
-    /// End of validity in seconds since the Unix epoch. Expiry never decides about a block (contract §2.6).
+    /// End of validity in seconds since the Unix epoch. Expiry never decides about a block
+    /// (docs/fabric-contract.md#validation-at-ordering).
     #[must_use]
     pub fn not_after_unix_s(&self) -> i64 {
         self.0.not_after_unix_s
@@ -222,12 +222,12 @@ impl fmt::Debug for Certificate {
 fn read_version(fields: &mut Elements<'_>) -> Option<i64> {
     let Some(mut explicit) = fields.optional(EXPLICIT_0)? else { return Some(0) };
     let version = number(explicit.integer()?)?;
-    // Go counts from one, and past the end of its numbers.
+    // Go adds one to the version, which overflows at the maximum and passes its range check.
     let version = if version == i64::MAX { 0 } else { version };
     (explicit.is_empty() && (0..=VERSION_3).contains(&version)).then_some(version)
 }
 
-/// Earlier versions have none, whatever stands in their place.
+/// Versions before 3 have no extensions; whatever is in their place is ignored.
 fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions, CertificateError> {
     if version == 0 {
         return Ok(Extensions::default());

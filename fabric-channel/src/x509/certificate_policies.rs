@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use fabric_proto::der::{self, Elements, OBJECT_IDENTIFIER, number, shortest};
 
-/// What the extensions of one certificate say about policies.
+/// The policy extensions of one certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertificatePolicies {
     pub(crate) named: BTreeSet<Bytes>,
     /// A policy of the issuer, and the one of the subject that counts as the same.
     pub(crate) mappings: Vec<(Bytes, Bytes)>,
-    /// After so many certificates a policy must be named; mappings and `anyPolicy` count no more.
+    /// The numbers of certificates after which a policy is required, mappings are inhibited, and `anyPolicy` is
+    /// inhibited.
     pub(crate) explicit_after: Option<i64>,
     pub(crate) unmapped_after: Option<i64>,
     pub(crate) no_any_after: Option<i64>,

@@ -1,8 +1,8 @@
 //! Certificate revocation lists of an MSP.
 //!
-//! A list counts against a certificate if its authority key identifier names the certificate's issuer *and* that
-//! issuer has signed it; a list with a wrong signature is passed over, not an error. Dates in the list are not
-//! looked at. Contract §7.3, §7.4 step 4.
+//! A list counts against a certificate if its authority key identifier names the certificate's issuer *and* that issuer
+//! has signed it; a list with a wrong signature is skipped, not an error. Dates in the list are ignored. See
+//! docs/fabric-contract.md#channel-msps and docs/fabric-contract.md#identity-validation, step 4.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,6 @@ use crate::x509::distinguished_name::is_legible_in_list;
 use crate::x509::extensions::read_frame;
 use crate::x509::{pem, time};
 
-/// One revocation list.
 #[derive(Debug, Clone)]
 pub(crate) struct RevocationList {
     /// Absent if the list has no authority key identifier, which makes every validation against it fail, as in Fabric.
@@ -34,7 +33,7 @@ pub enum CrlError {
     /// Neither PEM nor DER of a revocation list.
     #[error("malformed certificate revocation list")]
     Malformed,
-    /// No authority key identifier.
+    /// The list has no authority key identifier.
     #[error("certificate revocation list has no authority key identifier")]
     NoAuthorityKeyId,
 }
@@ -60,7 +59,7 @@ impl RevocationList {
         let to_be_signed = parts.tagged(der::SEQUENCE)?;
         let signature_algorithm = signature_algorithm_in_list(parts.tagged(der::SEQUENCE)?.content)?;
         let signature = parts.bits()?.right_aligned();
-        // Fabric writes these anew, so whatever stands behind them plays no part.
+        // Fabric re-encodes the two integers, so trailing bytes are ignored.
         let signature = match signature_algorithm {
             SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse_lenient(&signature)?.encode(),
             _ => signature.into_owned(),
@@ -95,7 +94,7 @@ impl RevocationList {
     }
 
     /// True if this list revokes `certificate`, which `issuer` has issued. A signature that cannot be checked here is
-    /// taken for good: nobody may count here whom peers have revoked.
+    /// treated as valid, so that no certificate is accepted here that peers consider revoked.
     pub(crate) fn revokes(&self, certificate: &Certificate, issuer: &Certificate) -> Result<bool, CrlError> {
         let authority = self.authority_key_id.as_deref().ok_or(CrlError::NoAuthorityKeyId)?;
         Ok(issuer.subject_key_id() == Some(authority)
@@ -110,7 +109,7 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     while !revoked.is_empty() {
         let mut entry = revoked.inside(der::SEQUENCE)?;
         let serial = entry.integer()?;
-        // No certificate has a negative one.
+        // No certificate has a negative serial number.
         if serial[0] & 0x80 == 0 {
             serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(serial)));
         }
@@ -124,7 +123,7 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     Some(serials)
 }
 
-/// What the first extension says that names the issuer's key; nothing if there is none, or it cannot be read.
+/// The key identifier in the first authority key identifier extension; `Some(None)` if it is absent or unreadable.
 #[allow(clippy::option_option, reason = "a list without it is read, and of no use")]
 fn authority_of(mut extensions: Elements<'_>) -> Option<Option<Bytes>> {
     let mut authority = None;
@@ -142,7 +141,8 @@ fn key_identifier_of(value: &[u8]) -> Option<Bytes> {
     let mut identifier = Elements::new(value).inside(der::SEQUENCE)?;
     let id = identifier.older_optional(KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);
     identifier.older_optional(ISSUER)?;
-    // Fabric declares the serial number as a structure that cannot be filled: a real one is passed over, a constructed one fails.
+    // Fabric declares the serial number as a structure that cannot be filled: a primitive one is skipped, a constructed
+    // one fails.
     identifier.older_optional(CONSTRUCTED_SERIAL)?.is_none().then(|| Bytes::copy_from_slice(id))
 }
 

@@ -1,4 +1,4 @@
-//! Names of subjects and issuers: what Fabric asks of them, and the kinds of text that Go reads.
+//! The distinguished names in certificates, with the string types that Go accepts.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::x509::time;
 pub(crate) struct DirectoryName {
     pub(crate) der: Bytes,
     attributes: Vec<(Bytes, String)>,
-    /// Is an organizational unit of a string type from before UTF-8?
+    /// True if an organizational unit is a T61String or a BMPString.
     pub(crate) has_legacy_unit: bool,
 }
 
@@ -50,7 +50,7 @@ impl DirectoryName {
     }
 }
 
-/// For people to read.
+/// For display only.
 impl fmt::Display for DirectoryName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (kind, value)) in self.attributes.iter().enumerate() {
@@ -64,8 +64,8 @@ impl fmt::Display for DirectoryName {
     }
 }
 
-/// Would Go read this name in a revocation list? There its older parser is at work, which takes values of every kind and looks at
-/// those that it knows.
+/// True if Go would parse this name in a revocation list. Its older parser is used there, which accepts values of every
+/// type and checks those that it knows.
 pub(crate) fn is_legible_in_list(mut name: Elements<'_>) -> bool {
     let mut read = || {
         while !name.is_empty() {
@@ -108,7 +108,7 @@ fn text(tag: u8, content: &[u8]) -> Option<String> {
         PRINTABLE_STRING => ascii(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte)),
         NUMERIC_STRING => ascii(|byte| byte.is_ascii_digit() || *byte == b' '),
         IA5_STRING => ascii(u8::is_ascii),
-        // An old code page, which everybody takes for Latin-1.
+        // An old code page, which is commonly read as Latin-1.
         T61_STRING => ascii(|_| true),
         BMP_STRING => characters_of_two_octets(content),
         _ => None,

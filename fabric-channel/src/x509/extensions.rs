@@ -1,7 +1,8 @@
-//! What the X.509 extensions of a certificate say, reduced to what chain building and MSP rules ask.
+//! The X.509 extensions of a certificate, reduced to what MSP validation needs.
 //!
 //! Follows Go's reading: an extension that Go knows and cannot parse makes the certificate malformed; a *critical*
-//! extension that Go does not evaluate makes every chain through the certificate invalid. Contract §7.4 step 3.
+//! extension that Go does not evaluate makes every chain through the certificate invalid. See
+//! docs/fabric-contract.md#identity-validation, step 3.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,6 @@ use crate::x509::certificate_policies::CertificatePolicies;
 use crate::x509::error::{CertificateError, malformed};
 use crate::x509::name_constraints::NameConstraints;
 
-/// The extensions of one certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Extensions {
     pub(crate) has_basic_constraints: bool,
@@ -27,9 +27,8 @@ pub(crate) struct Extensions {
     pub(crate) may_authenticate_servers: bool,
     /// False only if an extended key usage extension names others, and neither client authentication nor any.
     pub(crate) may_authenticate_clients: bool,
-    /// The extended key usage is there, and names nothing.
+    /// The extended key usage extension is present but empty.
     pub(crate) has_empty_usage: bool,
-    /// The subject alternative name extension, absent or present.
     pub(crate) alternative_names: Option<AlternativeNames>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policies: CertificatePolicies,
@@ -38,7 +37,6 @@ pub(crate) struct Extensions {
 }
 
 impl Default for Extensions {
-    /// None at all.
     fn default() -> Self {
         Self {
             has_basic_constraints: false,
@@ -74,7 +72,7 @@ impl Extensions {
         Ok(extensions)
     }
 
-    /// Takes over one extension: true if its meaning is evaluated, or known not to matter. None if it is malformed.
+    /// Records one extension: true if its meaning is evaluated, or known not to matter. None if it is malformed.
     fn take(&mut self, oid: &[u8], is_critical: bool, value: &[u8]) -> Option<bool> {
         let mut value_elements = Elements::new(value);
         if oid == AUTHORITY_INFORMATION_ACCESS {

@@ -1,9 +1,9 @@
-//! The IP networks of a name constraint, and whether Go finds an address in them.
+//! The IP networks of a name constraint, searched as Go searches them.
 //!
-//! Go sorts networks by their addresses as written and asks only the neighbour of the address in question. So one that is written with bits
-//! outside of its mask may be overlooked. Peers judge that way, hence so does this.
+//! Go sorts networks by their addresses as written and tests only the neighbour of the address in question. So it may
+//! miss a network whose address has bits outside of its mask. Peers behave that way, so this code must too.
 
-/// In order, none within the one before it.
+/// Sorted networks, none contained in its predecessor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Networks {
     version_4: Vec<Network>,
@@ -42,7 +42,7 @@ impl Networks {
 }
 
 impl Network {
-    /// An address with its mask behind it.
+    /// Parses an address followed by its mask.
     pub(crate) fn read(content: &[u8]) -> Option<Self> {
         let (base, mask) = content.split_at(content.len() / 2);
         (matches!(content.len(), 8 | 32) && is_mask(mask)).then(|| Self { base: base.to_vec(), mask: mask.to_vec() })
@@ -60,7 +60,7 @@ impl Network {
     }
 }
 
-/// Ones, and zeros behind them.
+/// True for ones followed by zeros.
 fn is_mask(mask: &[u8]) -> bool {
     let mut rest = mask.iter().skip_while(|octet| **octet == 0xff);
     rest.next().is_none_or(|octet| octet.leading_ones() + octet.trailing_zeros() >= 8) && rest.all(|octet| *octet == 0)

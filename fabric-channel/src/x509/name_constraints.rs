@@ -1,4 +1,4 @@
-//! The names that a certificate authority may vouch for, as Go's chain builder understands them.
+//! The name constraints of a certificate authority, as Go's chain builder evaluates them.
 
 use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
@@ -11,7 +11,7 @@ use crate::x509::ip_networks::{Network, Networks};
 pub(crate) struct NameConstraints {
     permitted: Subtrees,
     excluded: Subtrees,
-    /// Some are of a kind that nobody evaluates.
+    /// True if some constraints are of a kind that neither Go nor this code evaluates.
     pub(crate) has_others: bool,
 }
 
@@ -40,7 +40,7 @@ impl NameConstraints {
         Some(read)
     }
 
-    /// Is any of these names constrained that is no DNS name?
+    /// True if a constraint applies to one of these names that is not a DNS name.
     pub(crate) fn concern_more_than_dns(&self, names: &AlternativeNames) -> bool {
         [&self.permitted, &self.excluded].iter().any(|subtrees| {
             !subtrees.emails.is_empty() && !names.emails.is_empty()
@@ -49,7 +49,7 @@ impl NameConstraints {
         })
     }
 
-    /// May a certificate below this authority have these names?
+    /// True if a certificate below this authority may have these names.
     pub(crate) fn allow(&self, names: &AlternativeNames) -> bool {
         let may = |permitted: &[String], excluded: &[String], is_in: &dyn Fn(&str) -> bool| {
             (permitted.is_empty() || permitted.iter().any(|it| is_in(it))) && !excluded.iter().any(|it| is_in(it))
@@ -127,13 +127,13 @@ fn is_within(name: &str, base: &str) -> bool {
     name.strip_suffix(&base).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
-/// `*.example.com` stands for `a.example.com` as well, which may be excluded.
+/// `*.example.com` also matches `a.example.com`, which may be excluded.
 fn is_parent_of_wildcard(name: &str, base: &str) -> bool {
     let parent = |text: &str| text.split_once('.').map(|(_, parent)| parent.to_ascii_lowercase());
     name.starts_with('*') && parent(name).is_some() && parent(name) == parent(base)
 }
 
-/// Without its port. None for addresses and where there is no host: these cannot be judged.
+/// The host without its port. None for an IP address or an empty host, which cannot be matched against a constraint.
 fn domain_of_host(host: &str) -> Option<&str> {
     let domain = match host.rsplit_once(':') {
         Some((domain, _)) if domain.contains([':', '[', ']']) => return None,
@@ -143,7 +143,7 @@ fn domain_of_host(host: &str) -> Option<&str> {
     (!host.is_empty() && is_domain(domain) && domain.parse::<std::net::IpAddr>().is_err()).then_some(domain)
 }
 
-/// An address of electronic mail, as RFC 2821 writes it.
+/// An e-mail address as in RFC 2821.
 #[derive(Debug, PartialEq, Eq)]
 struct Mailbox<'a> {
     local: Vec<u8>,

@@ -1,9 +1,9 @@
 //! Reading a PEM block the way peers read it.
 //!
-//! Every peer decodes `SerializedIdentity.id_bytes` with the decoder of Go's standard library, so what counts as
-//! "the" first block decides whose signature is counted: a signature that we count and peers do not count would
-//! order a configuration that peers refuse. Off-the-shelf decoders are more lenient (text directly before
-//! `-----BEGIN`, several blocks), hence this one. Contract §7.4 step 1.
+//! Every peer decodes `SerializedIdentity.id_bytes` with the decoder of Go's standard library, so what counts as "the"
+//! first block decides whose signature is counted: a signature that we count and peers do not count would order a
+//! configuration that peers refuse. Off-the-shelf decoders are more lenient (text directly before `-----BEGIN`, several
+//! blocks), hence this one. See docs/fabric-contract.md#identity-validation, step 1.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -21,7 +21,6 @@ pub(crate) fn first_block_labelled(data: &[u8], label: &[u8]) -> Option<Vec<u8>>
     first(data).filter(|(found, _)| *found == label).map(|(_, bytes)| bytes)
 }
 
-/// Label and bytes.
 fn first(data: &[u8]) -> Option<(&[u8], Vec<u8>)> {
     let mut rest = data;
     loop {
@@ -53,8 +52,8 @@ pub(crate) fn certificate_block(der: &[u8]) -> String {
     text
 }
 
-/// `text` begins just after `-----BEGIN `; `label_at` is the offset just after `\n-----END `. None ends the whole search: headers
-/// have led beyond the end of the block.
+/// `text` begins just after `-----BEGIN `; `label_at` is the offset just after `\n-----END `. None ends the whole
+/// search: headers have led beyond the end of the block.
 #[allow(clippy::option_option, reason = "what follows a bad block is looked at, what follows such headers is not")]
 fn block_between(text: &[u8], label_at: usize) -> Option<Option<(&[u8], Vec<u8>)>> {
     let (begin_line, body) = line_at(text, 0);
@@ -121,7 +120,7 @@ const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"\n-----END ";
 const DASHES: &[u8] = b"-----";
 
-/// Go's standard encoding: padding required, bits beyond the last octet not looked at.
+/// Go's standard encoding: padding required, bits beyond the last octet ignored.
 const BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 #[cfg(test)]

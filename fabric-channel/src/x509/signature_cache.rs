@@ -1,5 +1,7 @@
-//! Which certificate was signed by which key, remembered. The channels of one node share their organisations, and each of their configurations
-//! checks the same few certificates again.
+//! The process-wide cache of certificate signature checks.
+//!
+//! The channels of one node share their organisations, and each of their configurations checks the same few
+//! certificates again.
 
 use std::sync::LazyLock;
 
@@ -8,7 +10,7 @@ use quick_cache::sync::Cache;
 
 use crate::limits::KNOWN_SIGNATURES_MAX;
 
-/// The verdict on a key and a certificate; `verify` is asked if nobody has asked lately. It must depend on these bytes alone.
+/// The verdict on a key and a certificate; calls `verify` on a cache miss. `verify` must depend on these bytes alone.
 pub(crate) fn verdict([key, certificate]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());

@@ -1,4 +1,4 @@
-//! Points in time in certificates and revocation lists, as Go reads them: in one form each, with an offset or `Z`.
+//! Times in X.509, as Go parses them: in one form each, with an offset or `Z`.
 
 use fabric_proto::der::Elements;
 
@@ -16,7 +16,8 @@ pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {
     }
 }
 
-/// The same in a revocation list, where a GeneralizedTime may have fractions of a second: up to nine digits, the last not zero.
+/// The same in a revocation list, where a GeneralizedTime may have fractions of a second: up to nine digits, the last
+/// not zero.
 pub(crate) fn read_in_list(elements: &mut Elements<'_>) -> Option<i64> {
     let mut same = *elements;
     let element = same.any()?;
@@ -34,12 +35,12 @@ pub(crate) fn read_in_list(elements: &mut Elements<'_>) -> Option<i64> {
     }
 }
 
-/// Is one of the two next?
+/// True if the next element is a UTCTime or a GeneralizedTime.
 pub(crate) fn is_next(elements: Elements<'_>) -> bool {
     elements.begins_with(UTC_TIME) || elements.begins_with(GENERALIZED_TIME)
 }
 
-/// Two digits of the year stand for 1950 to 2049; the seconds may be absent.
+/// The two-digit year means 1950 to 2049; the seconds may be absent.
 fn utc_time(text: &str) -> Option<i64> {
     let (year, rest) = digits(text, 2)?;
     let year = if year < 50 { 2000 + year } else { 1900 + year };
@@ -95,7 +96,7 @@ const fn days_in(year: i64, month: i64) -> i64 {
     }
 }
 
-/// In the Gregorian calendar, also before there was one.
+/// In the proleptic Gregorian calendar.
 fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     let years_before = |year: i64| year * 365 + (year + 3) / 4 - (year + 99) / 100 + (year + 399) / 400;
     let months: i64 = (1..month).map(|month| days_in(year, month)).sum();

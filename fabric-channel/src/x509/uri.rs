@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// The host in a URI, by the rules of Go's `url.Parse`. None if it refuses the URI.
+/// None if Go refuses the URI.
 pub(super) fn host_of(uri: &str) -> Option<String> {
     let (uri, fragment) = uri.split_once('#').unwrap_or((uri, ""));
     if uri.bytes().any(|byte| byte.is_ascii_control()) {
@@ -49,12 +49,12 @@ fn split_scheme(uri: &str) -> Option<(&str, &str)> {
     Some(("", uri))
 }
 
-/// In brackets stands an address of version 6. Otherwise the port begins at the last colon, or for HTTP at the first.
+/// Brackets hold an IPv6 address. Otherwise the port begins at the last colon, or for HTTP at the first.
 fn checked_host(scheme: &str, host: &str) -> Option<String> {
     let port = match host.rfind('[') {
         Some(0) => host[1..].rsplit_once(']').filter(|(address, _)| is_address_in_brackets(address))?.1,
         Some(_) => return None,
-        // In a name only a percent sign and what is no ASCII may be escaped, and the latter is in no domain.
+        // In a host name only `%` and non-ASCII bytes may be escaped, and no valid domain has the latter.
         None if !host.split('%').skip(1).all(|escape| escape.starts_with("25")) => return None,
         None => {
             let is_http = ["http", "https"].iter().any(|it| scheme.eq_ignore_ascii_case(it));
@@ -68,13 +68,13 @@ fn checked_host(scheme: &str, host: &str) -> Option<String> {
     unescaped(host).filter(|host| is_port && host.bytes().all(is_host)).map(Cow::into_owned)
 }
 
-/// It may name a zone, but not an empty one.
+/// True for an IPv6 address, with or without a zone; the zone must not be empty.
 fn is_address_in_brackets(text: &str) -> bool {
     let with_zone = text.split_once("%25").filter(|(_, zone)| !zone.is_empty());
     with_zone.map_or(text, |(address, _)| address).parse::<std::net::Ipv6Addr>().is_ok()
 }
 
-/// None where a percent sign does not stand before two digits.
+/// Percent-decodes a text. None if a percent sign is not followed by two hex digits.
 fn unescaped(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains('%') {
         return Some(text.into());

@@ -1,4 +1,5 @@
-//! A certificate has one spelling: whoever writes otherwise what its signature does not cover is refused, or is nobody new.
+//! A certificate has one spelling: whoever writes otherwise what its signature does not cover is refused, or is nobody
+//! new.
 
 use std::collections::BTreeSet;
 

@@ -118,7 +118,8 @@ fn refusal(current: &ChannelConfig, bytes: impl Into<Bytes>) -> ConfigTransactio
     verify(current, &decode(bytes)).unwrap_err()
 }
 
-/// True if neither a frontend nor a voting replica takes an update with this signer. Once ordered, it counts in any case.
+/// True if neither a frontend nor a voting replica takes an update with this signer. Once ordered, it counts in any
+/// case.
 pub fn is_refused_for_its_spelling(current: &ChannelConfig, creator: Bytes) -> bool {
     let mut signed =
         ConfigUpdateEnvelope::decode(update(current, "BatchTimeout", &timeout("7s")).data().clone()).unwrap();

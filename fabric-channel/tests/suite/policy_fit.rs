@@ -1,4 +1,5 @@
-//! Which BlockValidation policies need a quorum of the protocol, and which quorums satisfy them: the table of PROTOCOL.md.
+//! Which BlockValidation policies need a quorum of the protocol, and which quorums satisfy them: the table of
+//! PROTOCOL.md.
 
 use fabric_channel::{ChannelConfig, PolicyFit, PolicyFitError, policy_fit};
 use fabric_proto::common::implicit_meta_policy::Rule;

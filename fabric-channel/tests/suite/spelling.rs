@@ -1,5 +1,5 @@
-//! The same tree in other bytes: fields and map entries in any order, keys behind their values, and fields of versions to
-//! come.
+//! The same tree in other bytes: fields and map entries in any order, keys behind their values, and fields of versions
+//! to come.
 
 use std::collections::BTreeMap;
 

@@ -1,17 +1,18 @@
-//! Elements of DER one behind the other, each read as strictly as Go's certificate parser reads it, and no more strictly: peers judge by that parser.
+//! A reader of consecutive DER elements that is exactly as strict as Go's certificate parser, which peers use.
 //!
-//! What stands behind the last field that is asked for is not looked at. Where Go does look, the caller asks [`Elements::is_empty`].
+//! Bytes after the last field that the caller reads are ignored. Where Go rejects them, the caller checks
+//! [`Elements::is_empty`].
 //!
-//! Revocation lists, parameters of RSA-PSS and certificates that are sanitised go through Go's older parser, `encoding/asn1`. Where that differs,
-//! a method's name begins with `older`.
+//! Revocation lists, parameters of RSA-PSS and certificates that are sanitised go through Go's older parser,
+//! `encoding/asn1`. Where that differs, a method's name begins with `older`.
 
 use crate::der::{self, BOOLEAN, Element, OBJECT_IDENTIFIER};
 
-/// What is left of the content of an element.
+/// A cursor over the unread content of an element.
 #[derive(Clone, Copy, Debug)]
 pub struct Elements<'a>(&'a [u8]);
 
-/// A bit string.
+/// The content of a BIT STRING.
 #[derive(Clone, Copy, Debug)]
 pub struct Bits<'a> {
     octets: &'a [u8],
@@ -29,7 +30,7 @@ impl<'a> Elements<'a> {
         self.0.is_empty()
     }
 
-    /// What is left, as it stands.
+    /// The unread bytes.
     pub const fn rest(self) -> &'a [u8] {
         self.0
     }
@@ -39,30 +40,31 @@ impl<'a> Elements<'a> {
         self.0.first() == Some(&tag)
     }
 
-    /// The next element, whatever it is.
+    /// Reads the next element, whatever its tag.
     pub fn any(&mut self) -> Option<Element<'a>> {
         let element = der::read(self.0)?;
         self.0 = element.rest;
         Some(element)
     }
 
-    /// The next element, which has to be of this kind.
+    /// Reads the next element, which must have this tag.
     pub fn tagged(&mut self, tag: u8) -> Option<Element<'a>> {
         self.any().filter(|element| element.tag == tag)
     }
 
-    /// What is in the next element of this kind.
+    /// Reads the next element, which must have this tag, and returns a cursor over its content.
     pub fn inside(&mut self, tag: u8) -> Option<Self> {
         self.tagged(tag).map(|element| Self(element.content))
     }
 
-    /// What is in the next element, if it is of this kind. None if it is malformed.
+    /// As [`Self::inside`], but `Some(None)` if the next element has another tag or is absent. `None` if it is
+    /// malformed.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }
     }
 
-    /// The whole next element, whose tag may have several octets.
+    /// Reads the next element with its header. Its tag may have several octets.
     pub fn older_any(&mut self) -> Option<&'a [u8]> {
         let (length, behind) = older_header(self.0)?;
         let (raw, rest) = self.0.split_at_checked(self.0.len() - behind.len() + length)?;
@@ -70,7 +72,7 @@ impl<'a> Elements<'a> {
         Some(raw)
     }
 
-    /// As [`Self::optional`], but the header of whatever stands there has to be readable.
+    /// As [`Self::optional`], but the header of the next element must parse even if it has another tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if !self.is_empty() {
@@ -79,8 +81,8 @@ impl<'a> Elements<'a> {
         self.optional(tag)
     }
 
-    /// What is in an optional element of the kind `inner` under the explicit tag `outer`. The outer length only has to be more than zero, and
-    /// no header may be the last thing in the input, whatever its tag.
+    /// The content of an optional element with tag `inner` under the explicit tag `outer`. The outer length only has to
+    /// be positive. The input must not end right after a header, whatever its tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
         let Some(&tag) = self.0.first() else { return Some(None) };
@@ -135,7 +137,7 @@ impl<'a> Bits<'a> {
         is_padded_with_zeros.then_some(Self { octets, unused })
     }
 
-    /// All octets, moved to the right as Go does it where some bits are unused.
+    /// All octets, shifted right by the number of unused bits, as Go's `RightAlign` does.
     pub fn right_aligned(self) -> std::borrow::Cow<'a, [u8]> {
         if self.unused == 0 || self.octets.is_empty() {
             return self.octets.into();
@@ -146,24 +148,24 @@ impl<'a> Bits<'a> {
         shifted.collect()
     }
 
-    /// Is this bit set? Bits count from the left.
+    /// True if this bit is set. Bit 0 is the leftmost.
     pub fn has(self, bit: usize) -> bool {
         self.octets.get(bit / 8).is_some_and(|octet| octet >> (7 - bit % 8) & 1 == 1)
     }
 }
 
-/// The length that a header names, and what stands behind the header.
+/// The length in a header, and the bytes after the header.
 fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
     let (tag, mut rest) = input.split_first()?;
     if tag & 0x1f == 0x1f {
-        // Numbers from 31 on follow, written as a component of an identifier is.
+        // Tag numbers from 31 on follow in base 128, like a component of an object identifier.
         let (number, behind) = rest.split_at(rest.iter().position(|octet| octet & 0x80 == 0)? + 1);
         rest = (is_oid(number) && number[0] >= 0x1f).then_some(behind)?;
     }
     der::read_length(rest).filter(|(length, _)| *length < 1 << 31)
 }
 
-/// The content of an integer, if it could not be shorter.
+/// The content of an INTEGER, if it is minimally encoded.
 pub fn shortest(content: &[u8]) -> Option<&[u8]> {
     match content {
         [] | [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..] => None,
@@ -171,13 +173,13 @@ pub fn shortest(content: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// An integer that fits.
+/// The value of an INTEGER's content, if it fits an `i64`.
 pub fn number(content: &[u8]) -> Option<i64> {
     let sign = if content.first()? & 0x80 == 0 { 0 } else { -1 };
     (content.len() <= 8).then(|| content.iter().fold(sign, |sum, octet| sum << 8 | i64::from(*octet)))
 }
 
-/// Components of seven bits an octet, none longer than necessary or above 31 bits.
+/// True for a valid object identifier: base-128 components, each minimally encoded and of at most 31 bits.
 fn is_oid(content: &[u8]) -> bool {
     let mut value: Option<u64> = None;
     for octet in content {
@@ -193,7 +195,7 @@ fn is_oid(content: &[u8]) -> bool {
     !content.is_empty() && value.is_none()
 }
 
-/// An object identifier as people write it.
+/// The content of an object identifier in dotted decimal notation.
 pub fn dotted(oid: &[u8]) -> String {
     let mut components = Vec::new();
     let mut value = 0_u64;

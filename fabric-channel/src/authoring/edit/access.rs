@@ -1,4 +1,4 @@
-//! Access control lists: which policy governs which resource of a peer.
+//! Edits of the access control lists, which map the resources of a peer to policies.
 
 use fabric_proto::protos::ApiResource;
 use fabric_proto::wire::push_content;
@@ -24,7 +24,7 @@ pub fn set_acl(tree: &mut ConfigTree, resource: &str, policy: &str) -> Result<()
     })
 }
 
-/// Gives a resource back to the policy that peers use by themselves.
+/// Removes the entry of a resource, so that peers use their default policy for it.
 ///
 /// # Errors
 /// [`EditError`] if the list has no entry for it, or does not parse.
@@ -39,7 +39,7 @@ pub fn unset_acl(tree: &mut ConfigTree, resource: &str) -> Result<(), EditError>
     })
 }
 
-/// Entries of the list by resource, each as it is written.
+/// The encoded entries of the list, by resource.
 type Entries = Vec<(String, Vec<u8>)>;
 
 fn edit_entries(

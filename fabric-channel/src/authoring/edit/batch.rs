@@ -1,12 +1,12 @@
-//! How blocks are cut.
+//! Edits of the block cutting parameters.
 
 use super::{EditError, edit_value, group_mut};
 use crate::config::config_tree::ConfigTree;
 
-/// New limits; what is absent stays.
+/// New limits; an absent field keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BatchEdit {
-    /// Envelopes in a block.
+    /// Maximum number of envelopes in a block.
     pub max_message_count: Option<u32>,
     /// Size in bytes above which an envelope is refused.
     pub absolute_max_bytes: Option<u32>,

@@ -1,4 +1,4 @@
-//! The replicas of a channel, on either consensus type.
+//! Edits of the consenters, for either consensus type.
 
 mod bft;
 mod raft;
@@ -12,43 +12,43 @@ use fabric_proto::orderer::ConsensusType;
 use super::EditError;
 use crate::config::config_tree::ConfigTree;
 
-/// One replica to come.
+/// A consenter to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewConsenter {
     /// Its id, only on type BFT; without one it gets the number after the greatest in use.
     pub id: Option<u32>,
-    /// Where other replicas reach it.
+    /// The host at which other replicas reach it.
     pub host: String,
-    /// Where other replicas reach it.
+    /// The port at which other replicas reach it.
     pub port: u16,
     /// Its organization's MSP, only on type BFT.
     pub msp_id: Option<String>,
     /// Its signing certificate in PEM, only on type BFT.
     pub identity_pem: Option<Bytes>,
-    /// Its TLS certificate when it connects, PEM.
+    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Bytes,
-    /// Its TLS certificate when it is connected to, PEM.
+    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Bytes,
 }
 
-/// What becomes different about a replica; what is absent stays.
+/// Changes to a consenter; an absent field keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsenterEdit {
-    /// Where other replicas reach it.
+    /// The host at which other replicas reach it.
     pub host: Option<String>,
-    /// Where other replicas reach it.
+    /// The port at which other replicas reach it.
     pub port: Option<u16>,
     /// Its organization's MSP, only on type BFT.
     pub msp_id: Option<String>,
     /// Its signing certificate in PEM, only on type BFT.
     pub identity_pem: Option<Bytes>,
-    /// Its TLS certificate when it connects, PEM.
+    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Option<Bytes>,
-    /// Its TLS certificate when it is connected to, PEM.
+    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Option<Bytes>,
 }
 
-/// Which replica is meant.
+/// Selects one consenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConsenterSelector {
     /// By its id; on type etcdraft by its position, counted from 1.
@@ -57,7 +57,7 @@ pub enum ConsenterSelector {
     Address(String),
 }
 
-/// Adds a replica. On type BFT the policy BlockValidation follows.
+/// Adds a replica. On type BFT the policy BlockValidation is updated to match.
 ///
 /// # Errors
 /// [`EditError`].
@@ -68,7 +68,7 @@ pub fn add_consenter(tree: &mut ConfigTree, consenter: &NewConsenter) -> Result<
     }
 }
 
-/// Removes a replica. On type BFT the policy BlockValidation follows.
+/// Removes a replica. On type BFT the policy BlockValidation is updated to match.
 ///
 /// # Errors
 /// [`EditError`].
@@ -80,7 +80,7 @@ pub fn remove_consenter(tree: &mut ConfigTree, which: &ConsenterSelector) -> Res
 }
 
 /// Changes a replica: other certificates, another address, or a new machine in its place. On type BFT the policy
-/// BlockValidation follows.
+/// BlockValidation is updated to match.
 ///
 /// # Errors
 /// [`EditError`].
@@ -112,7 +112,7 @@ fn consensus_type(tree: &ConfigTree) -> Result<Kind, EditError> {
     }
 }
 
-/// The position of the one that is meant among consenters given as (id, address).
+/// The position of the selected consenter in a list of (id, address).
 pub(super) fn position(which: &ConsenterSelector, consenters: &[(u32, String)]) -> Result<usize, EditError> {
     let is_meant = |(id, address): &(u32, String)| match which {
         ConsenterSelector::Id(wanted) => id == wanted,

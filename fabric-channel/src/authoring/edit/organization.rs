@@ -1,4 +1,4 @@
-//! Organizations: those that run peers and those that run orderers.
+//! Edits of the organizations of a channel.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use super::{ADMINS, EditError, edit_value, group_mut, path_of};
 use crate::config::config_tree::{ConfigTree, Group};
 use crate::genesis::organization::{self, ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 
-/// On which side of a channel an organization stands. One organization may stand on both.
+/// The group that an organization belongs to. One organization may be in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OrganizationSide {
-    /// It runs peers.
+    /// `/Channel/Application`: it runs peers.
     Application,
-    /// It runs orderers.
+    /// `/Channel/Orderer`: it runs orderers.
     Orderer,
 }
 

@@ -1,4 +1,4 @@
-//! The everyday changes, each judged by the rules that orderers and peers apply to its outcome.
+//! Tests of the edits, each validated by the rules that orderers and peers apply to its outcome.
 
 use bytes::Bytes;
 

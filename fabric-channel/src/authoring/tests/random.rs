@@ -1,4 +1,4 @@
-//! Random changes of a real channel.
+//! Tests with random changes of a real channel.
 
 use bytes::Bytes;
 
@@ -85,7 +85,7 @@ fn check_versions(old: &Group, new: &Group) {
     }
 }
 
-/// Changes something somewhere: members come, go or change, of any kind.
+/// Adds, removes or changes one random member of any kind.
 fn mutate(random: &mut Random, group: &mut Group) {
     if let Some(name) = random.pick(group.groups.keys().cloned().collect())
         && random.below(3) > 0

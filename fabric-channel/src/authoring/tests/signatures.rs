@@ -1,4 +1,4 @@
-//! An update in the forms in which it is handed around.
+//! Tests of the forms in which tools exchange an update.
 
 use bytes::Bytes;
 use fabric_proto::Envelope;

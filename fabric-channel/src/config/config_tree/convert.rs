@@ -1,4 +1,4 @@
-//! Between this tree and the generated messages, which hold the known fields only.
+//! Conversions between this tree and the generated messages, which hold the known fields only.
 
 use std::collections::BTreeMap;
 

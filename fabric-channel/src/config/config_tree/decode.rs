@@ -1,7 +1,7 @@
 //! Reading a tree from bytes, as Go's decoder does.
 //!
 //! A field of a known number with another wire type counts as unknown. A message that occurs twice is merged: its
-//! numbers and texts are overwritten, its maps united, and of two map entries with one key the later one stands.
+//! numbers and strings are overwritten, its maps are united, and of two map entries with one key the later one wins.
 
 use bytes::Bytes;
 use fabric_proto::wire::{self, Field, Malformed};
@@ -119,7 +119,7 @@ impl<'a> Decoder<'a> {
         for field in wire::fields(content) {
             let field = field?;
             match (field.number, field.varint(), field.content()) {
-                // A number of 32 bits is what its lower half says.
+                // An `int32` is the lower half of the varint.
                 (1, Some(number), _) => body.kind = number as i32,
                 (2, _, Some(bytes)) => body.value = self.share(bytes),
                 _ => body.unknown.push(&field),

@@ -1,4 +1,4 @@
-//! Fields of a message that this version does not know.
+//! The unknown fields of a message.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,6 @@
-//! The arithmetic is held against that of fiat-crypto, which is generated together with a machine-checked proof that it computes what it
-//! says. That one takes twice as long.
+//! Tests of the modular arithmetic against fiat-crypto.
+//!
+//! Its code is generated with a machine-checked proof of correctness, but takes twice as long.
 
 use fiat_crypto::{p256_64 as field, p256_scalar_64 as scalar};
 use p256::U256;
@@ -58,8 +59,8 @@ const PROVEN_SCALAR: Proven = proven!(
     fiat_p256_scalar_non_montgomery_domain_field_element
 );
 
-/// Integers of 256 bits whose limbs are those at which carries begin and end, the modulus and its neighbours among them. In an order without
-/// a pattern.
+/// Integers of 256 bits whose limbs are those at which carries begin and end, the modulus and its neighbours among
+/// them. In an order without a pattern.
 fn integers(modulus: Limbs) -> Vec<Limbs> {
     let mut ends = vec![0, 1, u64::MAX, 0xffff_ffff, 0xffff_ffff_0000_0001];
     ends.extend([modulus[0] - 1, modulus[0].wrapping_add(1)]);
@@ -76,7 +77,7 @@ fn reduced(limbs: Limbs, modulus: Limbs) -> Limbs {
     if value < modulus { limbs } else { value.wrapping_sub(&modulus).to_words() }
 }
 
-/// Each result is an operand of what follows, in the form that it has inside.
+/// Each result is an operand of the next step, in its internal representation.
 macro_rules! compare {
     ($element:ident, $modulus:expr, $proven:expr) => {
         let integers = integers($modulus);

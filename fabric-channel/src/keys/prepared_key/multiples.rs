@@ -1,8 +1,8 @@
-//! Multiples of one point, so that any other multiple is a sum of few.
+//! A table of multiples of one point, for scalar multiplication without doublings.
 //!
-//! A factor is cut into digits of 7 bits, each between -64 and 64. Row i of the table holds the multiples of the point by 1 .. 64, times
-//! 2^(7 i). One addition for each digit, and no doubling. Wider digits are fewer, but then a table does not stay in a processor's cache: it takes
-//! as long.
+//! A factor is cut into digits of 7 bits, each between -64 and 64. Row i of the table holds the multiples of the point
+//! by 1 .. 64, times 2^(7 i). One addition for each digit, and no doubling. Wider digits need fewer additions but are
+//! no faster, because the table no longer fits the processor's cache.
 
 use super::LIMBS;
 use super::point::{Point, Sum};
@@ -11,7 +11,6 @@ use super::point::{Point, Sum};
 pub(super) struct Multiples(Box<[Point]>);
 
 impl Multiples {
-    /// The table of this point.
     pub(super) fn new(point: Point) -> Self {
         let bases: Vec<Sum> = std::iter::successors(Some(Sum::from(point)), |base| {
             Some((0..DIGIT_BITS).fold(*base, |doubled, _| doubled.doubled()))

@@ -1,14 +1,15 @@
-//! Points of P-256, and sums of them.
+//! Point addition on P-256.
 //!
-//! A sum is kept as (X, Y, ZZ, ZZZ) with x = X / ZZ, y = Y / ZZZ and ZZ^3 = ZZZ^2, so that adding a point divides nothing:
-//! 8 multiplications and 2 squares ("XYZZ coordinates" of the Explicit-Formulas Database, madd-2008-s and dbl-2008-s-1).
-//! Every case is covered: nothing yet, the same point, the opposite one. Not constant in time: signatures are public.
+//! A sum is kept as (X, Y, ZZ, ZZZ) with x = X / ZZ, y = Y / ZZZ and ZZ^3 = ZZZ^2, so that adding a point needs no
+//! inversion: 8 multiplications and 2 squares ("XYZZ coordinates" of the Explicit-Formulas Database, madd-2008-s and
+//! dbl-2008-s-1). Every case is covered: the point at infinity, the same point, the opposite one. Not constant-time:
+//! signatures are public.
 
 use std::ops::{AddAssign, Neg};
 
 use crrl::field::GFp256 as FieldElement;
 
-/// A point other than the one at infinity. One line of a processor's cache.
+/// A point other than the one at infinity. Fills one cache line.
 #[derive(Debug, Clone, Copy)]
 #[repr(align(64))]
 pub(super) struct Point {
@@ -34,7 +35,7 @@ impl Sum {
         is_zero(self.zz)
     }
 
-    /// Is this the x coordinate of the sum? At infinity there is none.
+    /// True if this is the x coordinate of the sum; always false at infinity.
     pub(super) fn has_x(&self, x: FieldElement) -> bool {
         !self.is_infinity() && is_zero(x * self.zz - self.x)
     }
@@ -49,7 +50,7 @@ impl Sum {
         Self { x, y: m * (s - x) - w * self.y, zz: v * self.zz, zzz: w * self.zzz }
     }
 
-    /// The points that these sums are, none of which is at infinity. One division for many.
+    /// Converts sums, none of them at infinity, to affine points with a single inversion.
     pub(super) fn normalise(sums: &[Self]) -> Vec<Point> {
         let mut inverses: Vec<FieldElement> = sums.iter().map(|sum| sum.zzz).collect();
         FieldElement::batch_invert(&mut inverses);
@@ -76,10 +77,11 @@ impl FromIterator<Point> for Sum {
     }
 }
 
-/// Leaves fewer points to add, whose sums are the same, if there are so many that it pays.
+/// Shortens each list of points without changing its sum, if there are enough points for that to pay.
 ///
-/// Two points are added with 6 multiplications instead of 10 if their slopes need no division of their own, and one division is enough for
-/// many (Montgomery's trick). So neighbours in each sum are added to each other, in all sums at once.
+/// Two points are added with 6 multiplications instead of 10 if their slopes need no division of their own, and one
+/// division is enough for many (Montgomery's trick). So neighbours in each sum are added to each other, in all sums at
+/// once.
 pub(super) fn add_neighbours(sums: &mut [Vec<Point>]) {
     for _ in 0..ROUNDS_MAX {
         let count = sums.iter().map(|points| points.len() / 2).sum();
@@ -95,7 +97,7 @@ pub(super) fn add_neighbours(sums: &mut [Vec<Point>]) {
             for (at, inverse) in (0..neighbours).zip(&mut inverses) {
                 let (one, other) = (points[2 * at], points[2 * at + 1]);
                 if is_zero(inverse) {
-                    // The same x twice. Both are kept: whoever adds them later knows what to do.
+                    // Equal x coordinates. Both points are kept; `Sum` handles this case later.
                     [points[kept], points[kept + 1]] = [one, other];
                     kept += 2;
                 } else {
@@ -129,7 +131,7 @@ impl AddAssign<Point> for Sum {
 }
 
 impl Point {
-    /// The sum with a point of another x, given one divided by how much larger that x is.
+    /// Adds a point with another x; `inverse` is `1 / (other.x - self.x)`.
     fn plus(self, other: Self, inverse: FieldElement) -> Self {
         let slope = (other.y - self.y) * inverse;
         let x = slope.square() - self.x - other.x;
@@ -151,5 +153,5 @@ fn is_zero(element: FieldElement) -> bool {
 
 /// A division takes as long as 130 multiplications.
 const NEIGHBOURS_MIN: usize = 50;
-/// What remains after so many rounds is not worth another. And points that always have the same x would never become fewer.
+/// Further rounds do not pay. The bound also ends the loop for points that always have the same x.
 const ROUNDS_MAX: usize = 3;

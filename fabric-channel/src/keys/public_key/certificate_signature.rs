@@ -1,7 +1,7 @@
 //! Verification of an issuer's signature over a certificate or a revocation list.
 //!
 //! The signed object names the hash, and a high S is allowed. As in Go, MD5 is refused, and SHA-1 counts in revocation
-//! lists only. Contract §7.4 step 3.
+//! lists only. See docs/fabric-contract.md#identity-validation, step 3.
 
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
@@ -36,7 +36,8 @@ impl PublicKey {
         if let (KeyAlgorithm::Ecdsa(_), SignatureAlgorithm::Ecdsa(Hash::Sha1), Some(key)) =
             (kind, algorithm, &self.0.fabric_key)
         {
-            // The library has SHA-1 for some curves only. To ECDSA a digest is a number, which zeros in front do not change.
+            // The library supports SHA-1 for some curves only. ECDSA treats a digest as a number, which leading zeros
+            // do not change.
             let padded = [&[0; 12], digest::digest(Hash::Sha1.algorithm(), to_be_signed).as_ref()].concat();
             let digest = Digest::import_less_safe(&padded, &digest::SHA256);
             return digest.is_ok_and(|digest| key.verify_digest_sig(&digest, signature).is_ok());
@@ -57,7 +58,8 @@ impl PublicKey {
     }
 }
 
-/// An Ed25519 point whose `y` is not below 2^255 - 19, or whose `x` is zero and has a sign. Go takes these, the library does not.
+/// True for a non-canonical Ed25519 point: `y` is not below 2^255 - 19, or `x` is zero and has a sign. Go accepts
+/// these, the library does not.
 fn is_misspelled_point(octets: &[u8]) -> bool {
     match octets {
         [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
@@ -66,7 +68,8 @@ fn is_misspelled_point(octets: &[u8]) -> bool {
     }
 }
 
-/// What verifies a certificate's signature; `None` if key and signature do not belong together or are not supported.
+/// The library's algorithm for a certificate's signature; `None` if key and signature do not belong together or are not
+/// supported.
 fn certificate_verification_of(
     key: KeyAlgorithm,
     algorithm: SignatureAlgorithm,

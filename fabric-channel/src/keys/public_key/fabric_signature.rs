@@ -1,10 +1,11 @@
 //! Verification of Fabric signatures: those over blocks, envelopes and configuration updates.
 //!
 //! ECDSA signs the SHA-256 digest on every curve, or the SHA3-256 digest if the MSP says so, and must have a low S.
-//! Ed25519 signs the message itself. Contract §3.3, §7.4 step 7.
+//! Ed25519 signs the message itself. See docs/fabric-contract.md#signing and
+//! docs/fabric-contract.md#identity-validation, step 7.
 
 use aws_lc_rs::digest::{self, Digest};
-use aws_lc_rs::signature::{ParsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::signature::ParsedPublicKey;
 use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
@@ -21,11 +22,11 @@ pub(crate) enum SigningHash {
     Sha256,
     /// Family SHA3: SHA3-256.
     Sha3,
-    /// A family that Fabric does not know, under which no ECDSA signature is good.
+    /// A family that Fabric does not know, under which no ECDSA signature is valid.
     Unknown,
 }
 
-/// Why a Fabric signature does not count.
+/// Why a Fabric signature is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SignatureError {
     /// Not two positive integers in DER.
@@ -34,7 +35,7 @@ pub enum SignatureError {
     /// `s` is above half the order of the curve.
     #[error("signature has a high S value")]
     HighS,
-    /// The mathematics does not hold.
+    /// The signature is not valid for this key and message.
     #[error("signature does not verify")]
     Wrong,
     /// The signer's key or hash is of a kind this implementation does not verify.
@@ -51,8 +52,8 @@ impl PublicKey {
         self.verify_over(SigningHash::Sha256, message, signature)
     }
 
-    /// As [`Self::verify`], with the hash of the signer's MSP. Ed25519 signs the message itself, so no hash concerns it. The library
-    /// alone decides: replicas have to come to the same verdict, and tables depend on what a process has verified before.
+    /// As [`Self::verify`], with the hash of the signer's MSP, which Ed25519 ignores. Uses only the library: replicas
+    /// must reach the same verdict, and tables depend on what a process has verified before.
     pub(crate) fn verify_over(
         &self,
         hash: SigningHash,
@@ -62,8 +63,7 @@ impl PublicKey {
         self.verification(hash, message, signature, None)?.verdict()
     }
 
-    /// Verifies a signature by tables if the key has one, or leaves the costly part of it for later if that costs less together
-    /// with others.
+    /// Starts a verification. If the key has a table, the costly part is deferred so that it can be batched.
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
         let frequent = self.0.p256.as_ref();
         self.verification(hash, message, signature, frequent).unwrap_or_else(|error| Verification::Done(Err(error)))
@@ -86,8 +86,8 @@ impl PublicKey {
         }
         let digest = match hash {
             SigningHash::Sha256 => digest::digest(&digest::SHA256, message),
-            // The library knows these curves with SHA-2 alone. ECDSA does not ask which function made a digest, so one of
-            // the same length stands in for it.
+            // The library supports these curves with SHA-2 only. ECDSA does not depend on which function made a digest,
+            // so this one is imported as SHA-256, which has the same length.
             SigningHash::Sha3 => {
                 Digest::import_less_safe(digest::digest(&digest::SHA3_256, message).as_ref(), &digest::SHA256)
                     .map_err(|_| SignatureError::Unsupported)?
@@ -112,11 +112,11 @@ impl PublicKey {
 #[derive(Debug)]
 pub(crate) enum Verification {
     Done(Result<(), SignatureError>),
-    /// The mathematics is left.
+    /// The curve arithmetic is still to be done.
     Pending(PendingSignature, Box<LibraryCheck>),
 }
 
-/// What the library is asked about a signature.
+/// The inputs with which the library cross-checks a signature.
 #[derive(Debug)]
 pub(crate) struct LibraryCheck {
     key: PublicKey,
@@ -131,7 +131,7 @@ impl LibraryCheck {
 }
 
 impl Verification {
-    /// Does what is left for these.
+    /// Verifies all pending signatures as one batch.
     pub(crate) fn finish_all<'a>(verifications: impl Iterator<Item = &'a mut Self>) {
         let batch = verifications.filter_map(|verification| match verification {
             Self::Done(_) => None,
@@ -140,7 +140,7 @@ impl Verification {
         prepared_key::verify_all(&mut batch.collect::<Vec<_>>());
     }
 
-    /// The verdict; what is left is done for it.
+    /// The verdict; verifies the signature first if it is still pending.
     pub(crate) fn verdict(self) -> Result<(), SignatureError> {
         match self {
             Self::Done(verdict) => verdict,

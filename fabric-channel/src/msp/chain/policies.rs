@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::x509::certificate::Certificate;
 use crate::x509::certificate_policies::CertificatePolicies;
 
-/// How many certificates are left until a limit holds.
+/// The number of certificates until a constraint takes effect.
 struct Countdown(i64);
 
 impl Countdown {
@@ -28,12 +28,12 @@ impl Countdown {
     }
 }
 
-/// Do the policies of a chain, from the certificate up to its root, keep to what the authorities in it demand?
+/// True if the policies of a chain, given from leaf to root, satisfy the constraints of its authorities.
 pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     let Some((_, below_root)) = chain.split_last().filter(|(_, below)| !below.is_empty()) else { return true };
     let length = below_root.len() as i64 + 1;
     let (mut explicit, mut unmapped, mut no_any) = (Countdown(length), Countdown(length), Countdown(length));
-    // Each valid policy with what the certificates below may call it; none once a certificate has named no policy.
+    // Each valid policy with the identifiers that it maps to below; none once a certificate has listed no policy.
     let mut valid = Some(BTreeMap::from([(ANY_POLICY, BTreeSet::from([ANY_POLICY]))]));
     for (position, certificate) in below_root.iter().enumerate().rev() {
         let policies = &certificate.extensions().policies;
@@ -64,7 +64,7 @@ pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     !explicit.is_over() || valid.is_some_and(|valid| !valid.is_empty())
 }
 
-/// Policies, each with the names that it has below.
+/// Valid policies, each with the identifiers that it maps to in the next certificate.
 type Valid = BTreeMap<Bytes, BTreeSet<Bytes>>;
 
 impl CertificatePolicies {
@@ -76,7 +76,7 @@ impl CertificatePolicies {
         named.chain(inherited).map(|policy| (policy.clone(), BTreeSet::from([policy.clone()]))).collect()
     }
 
-    /// Renames for the certificates below. False if `anyPolicy` is mapped.
+    /// Applies the policy mappings for the certificates below. False if `anyPolicy` is mapped.
     fn map(&self, valid: &mut Valid, is_over: bool) -> bool {
         if is_over {
             self.mappings.iter().for_each(|(issuers, _)| drop(valid.remove(issuers)));

@@ -4,7 +4,7 @@ use super::{Certificate, VERSION_3};
 use crate::x509::signature_cache;
 
 impl Certificate {
-    /// True if `issuer` may sign certificates and has signed this one. Names and validity are not looked at.
+    /// True if `issuer` may sign certificates and has signed this one. Names and validity are not checked.
     pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
         let algorithm = self.0.signature_algorithm;
         issuer.may_sign_certificates()

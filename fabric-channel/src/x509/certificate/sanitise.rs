@@ -1,6 +1,7 @@
 //! Sanitising: rewriting the ECDSA signature of a certificate to its low-S form.
 //!
-//! Identities are compared and hashed by their bytes, and anyone can replace `s` by `n - s`. Contract §7.4 step 2.
+//! Identities are compared and hashed by their bytes, and anyone can replace `s` by `n - s`. See
+//! docs/fabric-contract.md#identity-validation, step 2.
 
 use fabric_proto::der::{self, Bits, Elements};
 use fabric_proto::ecdsa::EcdsaSignature;
@@ -11,8 +12,9 @@ use crate::x509::error::{CertificateError, malformed};
 use crate::x509::extensions::read_frame;
 
 impl Certificate {
-    /// Does something stand behind the signature, or is the signature moved by bits that are declared unused? Go reads over the one and
-    /// undoes the other, so anybody can spell a certificate in these ways, and each spelling is an identity.
+    /// True if bytes follow the signature, or if the signature is shifted by bits that are declared unused. Go ignores
+    /// the former and undoes the latter, so anyone can re-encode a certificate in these ways, and each encoding is a
+    /// distinct identity.
     pub(crate) fn is_misspelled(&self) -> bool {
         let as_issued = der::write(der::BIT_STRING, &[&[0], &self.0.signature[..]].concat());
         let parts = Elements::new(&self.0.der).inside(der::SEQUENCE);
@@ -49,7 +51,7 @@ impl Certificate {
         let mut bit_string = Vec::with_capacity(signature.len() + 1);
         bit_string.push(0);
         bit_string.extend_from_slice(signature);
-        // It writes the identifier and its parameters, and nothing behind them.
+        // Fabric re-encodes the identifier and its parameters, and drops what follows them.
         let mut identifier = Elements::new(algorithm.content);
         let written: Vec<u8> =
             [identifier.any(), identifier.any()].into_iter().flatten().flat_map(|it| it.raw).copied().collect();
@@ -59,7 +61,7 @@ impl Certificate {
     }
 }
 
-/// Fabric reads a certificate a second time to sanitise it, and that parser looks behind the key whatever the version.
+/// Fabric parses a certificate again to sanitise it, and that parser reads the fields after the key in every version.
 fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
     fields.optional(EXPLICIT_0)?;
     for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {

@@ -1,4 +1,5 @@
-//! Corners of Go's parsers that are easy to get wrong, each with generated cases and the verdicts of Fabric's MSP on them.
+//! Corners of Go's parsers that are easy to get wrong, each with generated cases and the verdicts of Fabric's MSP on
+//! them.
 
 use std::sync::LazyLock;
 

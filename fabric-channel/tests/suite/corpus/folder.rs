@@ -1,8 +1,8 @@
-//! Where a published corpus lies: the folder that `FABRIC_CORPUS` names, its files of JSON Lines, and what stands beside
-//! it.
+//! Where a published corpus lies: the folder that `FABRIC_CORPUS` names, its files of JSON Lines, and what stands
+//! beside it.
 //!
-//! Files may be packed with `xz`. A corpus `blocks` may be one file, `blocks.jsonl`, or any number of them, `blocks-1.jsonl` and so on. How many cases
-//! there are is for the files to say.
+//! Files may be packed with `xz`. A corpus `blocks` may be one file, `blocks.jsonl`, or any number of them,
+//! `blocks-1.jsonl` and so on. How many cases there are is for the files to say.
 
 #![allow(dead_code, reason = "each test program uses some of them")]
 

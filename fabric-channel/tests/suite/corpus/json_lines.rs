@@ -1,7 +1,7 @@
 //! Reading corpora as they are published: JSON Lines, with configurations and MSPs in a folder `shared` beside them.
 //!
-//! A line that does not read as a case is a failed case with a text, never the end of the test: other halves of the same
-//! corpora may hold what these readers have not seen.
+//! A line that does not read as a case is a failed case with a text, never the end of the test: other halves of the
+//! same corpora may hold what these readers have not seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

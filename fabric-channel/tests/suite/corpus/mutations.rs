@@ -1,7 +1,8 @@
-//! The second corpora: structured mutations of certificates, MSPs, policies and configurations, one JSON object a line, bytes in hex.
+//! The second corpora: structured mutations of certificates, MSPs, policies and configurations, one JSON object a line,
+//! bytes in hex.
 //!
-//! The packed files hold the very lines that are published. Files of the first corpora can have the same names in a folder
-//! (`identities-2.jsonl` may be a second part of `identities`), so a line is told by what it has.
+//! The packed files hold the very lines that are published. Files of the first corpora can have the same names in a
+//! folder (`identities-2.jsonl` may be a second part of `identities`), so a line is told by what it has.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -62,7 +63,8 @@ pub fn elements<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a V
     value[field].as_array().into_iter().flatten()
 }
 
-/// The outcome of a case that differs. Only a refusal can be on purpose, and it is known by words in our error or in the kind of the case.
+/// The outcome of a case that differs. Only a refusal can be on purpose, and it is known by words in our error or in
+/// the kind of the case.
 pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
     let known = STRICTER.iter().find(|(sign, _)| difference.contains(sign) || kind.contains(sign));
     known.filter(|_| difference.contains(REFUSED)).map(|(_, why)| Outcome::Stricter(why)).ok_or(difference)

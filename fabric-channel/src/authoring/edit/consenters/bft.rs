@@ -1,6 +1,6 @@
-//! The consenter mapping of type BFT, and the BlockValidation policy that has to follow it in the same update.
+//! Edits of the consenter mapping of type BFT.
 //!
-//! Contract §9.2, §9.3.
+//! The BlockValidation policy must change with it in the same update. See docs/fabric-contract.md#bft-consenters.
 
 use bytes::Bytes;
 use fabric_proto::common::Consenter;
@@ -71,7 +71,7 @@ pub(super) fn replace(tree: &mut ConfigTree, which: &ConsenterSelector, edit: &C
     })
 }
 
-/// One consenter, read, and as it is written.
+/// One consenter, decoded and encoded.
 struct Entry {
     message: Consenter,
     bytes: Vec<u8>,
@@ -121,7 +121,7 @@ fn names(entries: &[Entry]) -> Vec<(u32, String)> {
     entries.iter().map(|entry| (entry.message.id, entry.address())).collect()
 }
 
-/// Nobody else may have the address or the key of the consenter at a position.
+/// Checks that no other consenter has the address or the key of the one at `at`.
 fn check_unique(entries: &[Entry], at: usize) -> Result<(), EditError> {
     let Some(entry) = entries.get(at) else {
         return Ok(());

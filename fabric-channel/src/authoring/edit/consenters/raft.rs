@@ -1,4 +1,6 @@
-//! The consenters in the metadata of type etcdraft. That they change one at a time is a rule for the result.
+//! Edits of the consenters in the metadata of type etcdraft.
+//!
+//! The rule that they change one at a time is checked on the result, not here.
 
 use bytes::Bytes;
 use fabric_proto::etcdraft::Consenter;
