@@ -11,7 +11,7 @@ use mod_smart::{Regency, ReplicaId, Voters};
 
 /// How sure a node is of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Certainty {
+pub enum Finality {
     /// A quorum wrote it in this regency.
     Tentative(Regency),
     /// It is decided.
@@ -20,13 +20,13 @@ pub enum Certainty {
 
 /// Who has signed one header, and how sure each of them is.
 #[derive(Clone, Debug, Default)]
-pub struct Support(BTreeMap<ReplicaId, Certainty>);
+pub struct Support(BTreeMap<ReplicaId, Finality>);
 
 impl Support {
     /// A node says how sure it is. Only what makes it surer, or is of a later regency, changes anything.
-    pub fn add(&mut self, replica: ReplicaId, certainty: Certainty) {
-        let known = self.0.entry(replica).or_insert(certainty);
-        *known = certainty.max(*known);
+    pub fn add(&mut self, replica: ReplicaId, finality: Finality) {
+        let known = self.0.entry(replica).or_insert(finality);
+        *known = finality.max(*known);
     }
 
     /// Everybody who has signed.
@@ -38,17 +38,17 @@ impl Support {
     /// Those who are sure.
     #[must_use]
     pub fn decided(&self) -> Voters {
-        self.of(|certainty| certainty == Certainty::Decided)
+        self.of(|finality| finality == Finality::Decided)
     }
 
     /// The sets of nodes whose signatures count together: of each regency, with those who are sure. Never empty sets.
     pub fn together(&self) -> impl Iterator<Item = Voters> {
-        let certainties: BTreeSet<Certainty> = self.0.values().copied().collect();
-        certainties.into_iter().map(|one| self.of(|other| other == one || other == Certainty::Decided))
+        let finalities: BTreeSet<Finality> = self.0.values().copied().collect();
+        finalities.into_iter().map(|one| self.of(|other| other == one || other == Finality::Decided))
     }
 
-    fn of(&self, counts: impl Fn(Certainty) -> bool) -> Voters {
-        self.0.iter().filter(|(_, certainty)| counts(**certainty)).map(|(replica, _)| *replica).collect()
+    fn of(&self, counts: impl Fn(Finality) -> bool) -> Voters {
+        self.0.iter().filter(|(_, finality)| counts(**finality)).map(|(replica, _)| *replica).collect()
     }
 }
 
@@ -56,15 +56,15 @@ impl Support {
 mod tests {
     use super::*;
 
-    fn sets(said: &[(u16, Certainty)]) -> Vec<Vec<u16>> {
+    fn sets(said: &[(u16, Finality)]) -> Vec<Vec<u16>> {
         let mut support = Support::default();
-        said.iter().for_each(|(replica, certainty)| support.add(ReplicaId(*replica), *certainty));
+        said.iter().for_each(|(replica, finality)| support.add(ReplicaId(*replica), *finality));
         support.together().map(|voters| voters.iter().map(|replica| replica.0).collect()).collect()
     }
 
     #[test]
     fn tentative_signatures_count_with_those_of_their_regency_and_with_decided_ones() {
-        use Certainty::{Decided, Tentative};
+        use Finality::{Decided, Tentative};
         let (early, late) = (Tentative(Regency(0)), Tentative(Regency(3)));
         assert_eq!(sets(&[]), Vec::<Vec<u16>>::new());
         assert_eq!(sets(&[(0, early), (1, late), (2, early)]), [vec![0, 2], vec![1]]);
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn nobody_becomes_less_sure() {
-        use Certainty::{Decided, Tentative};
+        use Finality::{Decided, Tentative};
         assert_eq!(sets(&[(0, Decided), (0, Tentative(Regency(9))), (1, Decided)]), [vec![0, 1]]);
         assert_eq!(
             sets(&[(0, Tentative(Regency(2))), (0, Tentative(Regency(1))), (1, Tentative(Regency(1)))]),

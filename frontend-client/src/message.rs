@@ -5,7 +5,7 @@ use fabric_proto::ChannelId;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Answer, Digest, FrontendId, ReplicaId, Sequence, SessionId, View};
 
-use crate::finality::Certainty;
+use crate::finality::Finality;
 
 /// How a frontend comes by the bodies of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Push {
     /// Its number; never 0.
     pub number: u64,
     /// How sure the node is of it.
-    pub certainty: Certainty,
+    pub finality: Finality,
     /// Header hash of the block before it.
     pub previous_hash: [u8; 32],
     /// Hash of its data.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use mod_smart::{FrontendId, ReplicaId, View, Voters};
 
-use crate::finality::Certainty;
+use crate::finality::Finality;
 use crate::limits::{BODY_BYTES_PER_NODE_MAX, WINDOW_BLOCKS_MAX};
 use crate::message::{Bodies, Push, body_source};
 use crate::misbehaviour::Misbehaviour;
@@ -73,9 +73,9 @@ impl PushedBlocks {
             return Err((Misbehaviour::BeyondCredit, format!("blocks below {} were asked for", self.until)));
         }
         let body = self.wanted_body(replica, &mut push);
-        let place = (replica, push.certainty == Certainty::Decided);
+        let place = (replica, push.finality == Finality::Decided);
         let known = self.pushes.get(&number).and_then(|of_number| of_number.get(&place));
-        match known.map(|known| (push.certainty.cmp(&known.certainty), is_same_header(known, &push))) {
+        match known.map(|known| (push.finality.cmp(&known.finality), is_same_header(known, &push))) {
             Some((Ordering::Less, _)) => return Ok(()),
             Some((Ordering::Equal, false)) => {
                 return Err((Misbehaviour::WrongHeader, "two headers under one number".to_owned()));
@@ -172,7 +172,7 @@ mod tests {
         let push = Push {
             channel: "ch1".parse().unwrap(),
             number,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: [1; 32],
             data_hash: [2; 32],
             metadata_value: Bytes::new(),

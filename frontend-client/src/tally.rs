@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fabric_proto::block::{header_der, header_hash};
 use mod_smart::{ReplicaId, Voters};
 
-use crate::finality::{Certainty, Support};
+use crate::finality::{Finality, Support};
 use crate::message::Push;
 use crate::misbehaviour::Misbehaviour;
 
@@ -40,7 +40,7 @@ pub struct Tally<S> {
     number: u64,
     previous_hash: [u8; 32],
     /// What was looked at, of whom. A node whose regencies change all the time is not looked at for ever.
-    examined: BTreeMap<ReplicaId, Vec<Certainty>>,
+    examined: BTreeMap<ReplicaId, Vec<Finality>>,
     candidates: Vec<Candidate<S>>,
 }
 
@@ -116,30 +116,30 @@ impl<S: Clone> Tally<S> {
         judge: &impl SignatureJudge<Signed = S>,
     ) -> Result<(), (Misbehaviour, String)> {
         let examined = self.examined.entry(replica).or_default();
-        let is_too_many = examined.len() >= REGENCIES_MAX && push.certainty != Certainty::Decided;
-        if is_too_many || examined.contains(&push.certainty) {
+        let is_too_many = examined.len() >= REGENCIES_MAX && push.finality != Finality::Decided;
+        if is_too_many || examined.contains(&push.finality) {
             return Ok(());
         }
-        examined.push(push.certainty);
+        examined.push(push.finality);
         if push.previous_hash != self.previous_hash {
-            return match push.certainty {
-                Certainty::Decided => {
+            return match push.finality {
+                Finality::Decided => {
                     Err((Misbehaviour::WrongHeader, "it does not follow the block before it".to_owned()))
                 }
                 // The node may have had to take back the block before it.
-                Certainty::Tentative(_) => Ok(()),
+                Finality::Tentative(_) => Ok(()),
             };
         }
         // Equal headers are signed once: of a node that has signed this one, it only matters how sure it is now.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
         if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
-            candidate.support.add(replica, push.certainty);
+            candidate.support.add(replica, push.finality);
             return Ok(());
         }
         let der = header_der(self.number, &push.previous_hash, &push.data_hash);
         let signed = judge.verify(replica, &der, push).map_err(|what| (Misbehaviour::WrongSignature, what))?;
         let candidate = self.candidate(push);
-        candidate.support.add(replica, push.certainty);
+        candidate.support.add(replica, push.finality);
         candidate.signatures.insert(replica, signed);
         Ok(())
     }

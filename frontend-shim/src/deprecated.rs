@@ -23,7 +23,9 @@ moved! {
     broadcast => crate::api::broadcast {
         pub use crate::admission::order::{Order, Submit, SubmitError};
     },
-    certainty => frontend_client::finality,
+    certainty => frontend_client::finality {
+        pub use frontend_client::finality::Finality as Certainty;
+    },
     certificate => block_store::certificate,
     client => crate::api::client,
     config => crate::process::config,

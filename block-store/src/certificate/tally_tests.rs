@@ -11,7 +11,7 @@ use fabric_proto::metadata::{SignerHeader, parse_signatures_slot};
 use prost::Message as _;
 
 use bytes::Bytes;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::tally::Tally;
@@ -29,7 +29,7 @@ fn real(number: u64) -> (Vec<(ReplicaId, Push)>, Metadata, [u8; 32]) {
         let push = Push {
             channel: "bftch".parse().unwrap(),
             number,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: header.previous_hash[..].try_into().unwrap(),
             data_hash: header.data_hash[..].try_into().unwrap(),
             metadata_value: slot0.value.clone(),
@@ -95,13 +95,13 @@ fn a_signature_counts_for_its_signer_its_header_and_its_value_only() {
 /// WHEAT: thesis 5.3.2, and protocol.md, "Tentative blocks".
 #[test]
 fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
-    use Certainty::{Decided, Tentative};
+    use Finality::{Decided, Tentative};
     let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
     let (zero, one) = (Tentative(mod_smart::Regency(0)), Tentative(mod_smart::Regency(1)));
-    let voters = |certainties: [Certainty; 3]| {
+    let voters = |finalities: [Finality; 3]| {
         let mut tally = Tally::new(2, previous_hash);
-        for ((replica, push), certainty) in pushes.iter().zip(certainties) {
-            tally.examine(*replica, &Push { certainty, ..push.clone() }, &judge).unwrap();
+        for ((replica, push), finality) in pushes.iter().zip(finalities) {
+            tally.examine(*replica, &Push { finality, ..push.clone() }, &judge).unwrap();
         }
         tally.certified(&judge).map(|certified| certified.voters.len())
     };
@@ -116,10 +116,10 @@ fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
 #[test]
 fn a_node_that_becomes_sure_is_believed_without_another_signature() {
     let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
-    let regencies = [0, 1, 2].map(|regency| Certainty::Tentative(mod_smart::Regency(regency)));
+    let regencies = [0, 1, 2].map(|regency| Finality::Tentative(mod_smart::Regency(regency)));
     let mut tally = Tally::new(2, previous_hash);
-    for ((replica, push), certainty) in pushes.iter().zip(regencies) {
-        tally.examine(*replica, &Push { certainty, ..push.clone() }, &judge).unwrap();
+    for ((replica, push), finality) in pushes.iter().zip(regencies) {
+        tally.examine(*replica, &Push { finality, ..push.clone() }, &judge).unwrap();
     }
     for (replica, push) in &pushes[..2] {
         assert_eq!(tally.certified(&judge), None);
@@ -134,8 +134,8 @@ fn a_tentative_push_that_follows_a_block_that_was_taken_back_is_nothing_to_compl
     let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
     let mut tally = Tally::new(2, previous_hash);
     let (replica, push) = &pushes[0];
-    let certainty = Certainty::Tentative(mod_smart::Regency(0));
-    let stale = Push { previous_hash: [3; 32], certainty, ..push.clone() };
+    let finality = Finality::Tentative(mod_smart::Regency(0));
+    let stale = Push { previous_hash: [3; 32], finality, ..push.clone() };
     assert_eq!(tally.examine(*replica, &stale, &judge), Ok(()));
     assert_eq!(tally.examine(*replica, push, &judge), Ok(()));
     assert_eq!(tally.headers(), 1);

@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push, RequestAnswer, decode_channel, encode_channel};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Answer, Digest, GroupId, Regency, ReplicaId, Sequence, SessionId};
@@ -276,9 +276,9 @@ fn encode_push(push: &Push) -> Bytes {
     let mut writer = Writer::with_capacity(200 + push.metadata_value.len() + push.signature.len());
     encode_channel(&mut writer, &push.channel);
     writer.u64(push.number);
-    match push.certainty {
-        Certainty::Decided => writer.u8(0),
-        Certainty::Tentative(regency) => {
+    match push.finality {
+        Finality::Decided => writer.u8(0),
+        Finality::Tentative(regency) => {
             writer.u8(1);
             writer.u64(regency.0);
         }
@@ -299,9 +299,9 @@ fn encode_push(push: &Push) -> Bytes {
 fn decode_push(reader: &mut Reader) -> Result<Push, CodecError> {
     let channel = decode_channel(reader)?;
     let number = reader.u64()?;
-    let certainty = match reader.u8()? {
-        0 => Certainty::Decided,
-        1 => Certainty::Tentative(Regency(reader.u64()?)),
+    let finality = match reader.u8()? {
+        0 => Finality::Decided,
+        1 => Finality::Tentative(Regency(reader.u64()?)),
         tag => return Err(CodecError::Tag(tag)),
     };
     let (previous_hash, data_hash) = (reader.array()?, reader.array()?);
@@ -312,7 +312,7 @@ fn decode_push(reader: &mut Reader) -> Result<Push, CodecError> {
         1 => Some(reader.bytes()?),
         tag => return Err(CodecError::Tag(tag)),
     };
-    Ok(Push { channel, number, certainty, previous_hash, data_hash, metadata_value, signature, body })
+    Ok(Push { channel, number, finality, previous_hash, data_hash, metadata_value, signature, body })
 }
 
 impl Opened {

@@ -3,7 +3,7 @@
 use block_store::tentative_blocks::TentativeBlock;
 use fabric_proto::block::header_hash;
 use fabric_proto::common::{BlockHeader, MetadataSignature};
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push};
 use frontend_shim::links::frame::ToFrontend;
 use mod_smart::Regency;
@@ -12,14 +12,14 @@ use prost::Message as _;
 use crate::network::world::World;
 use crate::network::{Unsigned, unsigned};
 
-const FIRST: Certainty = Certainty::Tentative(Regency(0));
-const SECOND: Certainty = Certainty::Tentative(Regency(1));
+const FIRST: Finality = Finality::Tentative(Regency(0));
+const SECOND: Finality = Finality::Tentative(Regency(1));
 
 impl World {
     /// A node pushes a block, with the body if it is its turn.
-    async fn push_as(&mut self, replica: usize, certainty: Certainty, block: &Unsigned) {
+    async fn push_as(&mut self, replica: usize, finality: Finality, block: &Unsigned) {
         let body = (self.source(block) == replica).then(|| block.body.clone());
-        let push = Push { certainty, body, ..self.network.push(replica, block) };
+        let push = Push { finality, body, ..self.network.push(replica, block) };
         self.send(replica, push).await;
     }
 
@@ -45,7 +45,7 @@ async fn a_quorum_of_one_regency_makes_a_block_final_before_anybody_is_sure() {
     }
     // What is decided comes again, and is nothing new.
     for replica in 0..4 {
-        world.push_as(replica, Certainty::Decided, &chain[0]).await;
+        world.push_as(replica, Finality::Decided, &chain[0]).await;
     }
     world.stays(3).await;
     assert_eq!(world.misbehaviour_counts(), 0);
@@ -55,11 +55,11 @@ async fn a_quorum_of_one_regency_makes_a_block_final_before_anybody_is_sure() {
 async fn signatures_of_two_regencies_do_not_add_up_until_somebody_is_sure() {
     let mut world = World::new(Bodies::Pushed).await;
     let block = world.network.chain(1, 100).remove(0);
-    for (replica, certainty) in [(0, FIRST), (1, FIRST), (2, SECOND), (3, SECOND)] {
-        world.push_as(replica, certainty, &block).await;
+    for (replica, finality) in [(0, FIRST), (1, FIRST), (2, SECOND), (3, SECOND)] {
+        world.push_as(replica, finality, &block).await;
     }
     world.stays(1).await;
-    world.push_as(2, Certainty::Decided, &block).await;
+    world.push_as(2, Finality::Decided, &block).await;
     world.reaches(2).await;
     world.verify(1);
     assert_eq!(world.misbehaviour_counts(), 0);
@@ -102,7 +102,7 @@ async fn a_frontend_in_a_node_has_the_body_of_a_final_block_from_that_node() {
     });
     for replica in 0..3 {
         assert_eq!(world.ledger().height(), 1, "nothing is stored that is not final");
-        let push = Push { certainty: FIRST, ..world.network.push(replica, &block) };
+        let push = Push { finality: FIRST, ..world.network.push(replica, &block) };
         world.nodes[replica].send(ToFrontend::Push(push)).await;
         world.stays(if replica < 2 { 1 } else { 2 }).await;
     }

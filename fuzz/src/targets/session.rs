@@ -8,7 +8,7 @@ use block_store::fetch::{Ask, GivenBlock, LINKS_MAX, Told};
 use block_store::ledger::Link;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push, RequestAnswer};
 use frontend_shim::links::frame::{Hello, Opened, Read, ToFrontend, ToNode, VERSION, Welcome};
 use futures::FutureExt as _;
@@ -126,7 +126,7 @@ fn frame(input: &[u8]) -> Outcome {
         assert_eq!(message.encode(), sent, "one message has one encoding");
         match &message {
             ToFrontend::Push(push) if push.body.is_some() => "a block with its body",
-            ToFrontend::Push(push) if push.certainty != Certainty::Decided => "a tentative block",
+            ToFrontend::Push(push) if push.finality != Finality::Decided => "a tentative block",
             ToFrontend::Push(_) => "a block",
             _ => "another answer",
         }
@@ -208,7 +208,7 @@ fn frame_seeds() -> Vec<Seed> {
     let push = |body| Push {
         channel: channel(),
         number: 1,
-        certainty: Certainty::Decided,
+        finality: Finality::Decided,
         previous_hash: [1; 32],
         data_hash: [2; 32],
         metadata_value: Bytes::from_static(&[10, 0]),
@@ -233,7 +233,7 @@ fn frame_seeds() -> Vec<Seed> {
         ("held", ToFrontend::Answer(answer(Answer::Held))),
         ("stale", ToFrontend::Answer(answer(Answer::Stale))),
         ("push", ToFrontend::Push(push(None))),
-        ("push-tentative", ToFrontend::Push(Push { certainty: Certainty::Tentative(Regency(3)), ..push(None) })),
+        ("push-tentative", ToFrontend::Push(Push { finality: Finality::Tentative(Regency(3)), ..push(None) })),
         ("push-body", ToFrontend::Push(push(Some(Bytes::from_static(&CHAIN[1][80..400]))))),
         ("opened", ToFrontend::Opened(opened())),
         ("pong", ToFrontend::Pong(1)),

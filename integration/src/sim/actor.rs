@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::BlockHeader;
 use fastrand::Rng;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{GroupId, Message, ReplicaId, Request, Sealed, Signature, Signer as _, Time, View, Voters};
 
@@ -46,7 +46,7 @@ pub struct BlockPush {
     /// Which frontend it is for.
     pub frontend: usize,
     /// How sure the replica is of it.
-    pub certainty: Certainty,
+    pub finality: Finality,
     /// The header of the block.
     pub header: BlockHeader,
     /// What the signature covers beside the header.

@@ -7,7 +7,7 @@ use blockcutter::{Ahead, CutBlock, CutTimers, Level, Ordering, Output, Rules, Sk
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative, Time};
 
 use super::genesis::channel;
@@ -21,7 +21,7 @@ pub(super) struct Application {
     pub blocks: Vec<SharedBlock>,
     ahead: Ahead,
     /// The blocks that are tentative, by number, and how.
-    foretold: BTreeMap<u64, (Certainty, SharedBlock)>,
+    foretold: BTreeMap<u64, (Finality, SharedBlock)>,
     timers: CutTimers,
     /// Bytes that make the state as large as that of a busy service.
     padding: usize,
@@ -119,9 +119,9 @@ impl Application {
     /// Executes what is likely to be decided, apart. Gives the blocks that it completes.
     pub fn deliver_tentatively(&mut self, tentative: &Tentative) -> Vec<SharedBlock> {
         let blocks = self.ahead.execute(&self.ordering, tentative).into_iter().map(SharedBlock::new);
-        let certainty = Certainty::Tentative(tentative.regency);
+        let finality = Finality::Tentative(tentative.regency);
         let blocks: Vec<_> = blocks.collect();
-        self.foretold.extend(blocks.iter().map(|block| (block.header.number, (certainty, block.clone()))));
+        self.foretold.extend(blocks.iter().map(|block| (block.header.number, (finality, block.clone()))));
         blocks
     }
 
@@ -132,9 +132,9 @@ impl Application {
     }
 
     /// A block that is stored, or tentative.
-    pub fn known(&self, number: u64) -> Option<(Certainty, &SharedBlock)> {
-        let stored = self.block(number).map(|block| (Certainty::Decided, block));
-        stored.or_else(|| self.foretold.get(&number).map(|(certainty, block)| (*certainty, block)))
+    pub fn known(&self, number: u64) -> Option<(Finality, &SharedBlock)> {
+        let stored = self.block(number).map(|block| (Finality::Decided, block));
+        stored.or_else(|| self.foretold.get(&number).map(|(finality, block)| (*finality, block)))
     }
 
     /// What the replica is to be told of the last decision.

@@ -2,7 +2,7 @@
 
 use blockcutter::Command;
 use fabric_proto::common::BlockHeader;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::body_source;
 use mod_smart::{Event, Message, Recipients, Signature};
 
@@ -15,9 +15,9 @@ use super::world::World;
 
 impl World {
     /// Tells every frontend about a block.
-    pub fn push_block(&mut self, place: Place, certainty: Certainty, block: &SharedBlock) {
+    pub fn push_block(&mut self, place: Place, finality: Finality, block: &SharedBlock) {
         for frontend in 0..self.frontends.len() {
-            let push = self.push_of(place, frontend, (certainty, block), false);
+            let push = self.push_of(place, frontend, (finality, block), false);
             self.push(place, push);
         }
     }
@@ -26,10 +26,10 @@ impl World {
     pub fn push_from(&mut self, place: Place, from: Place, number: u64) {
         let frontend = from - self.nodes.len();
         let Some(process) = &self.nodes[place].process else { return };
-        let known = |number| process.application.known(number).map(|(certainty, block)| (certainty, block.clone()));
+        let known = |number| process.application.known(number).map(|(finality, block)| (finality, block.clone()));
         let known = (number..number + PUSHES_MAX).map_while(known);
-        for (certainty, block) in known.collect::<Vec<_>>() {
-            let push = self.push_of(place, frontend, (certainty, &block), false);
+        for (finality, block) in known.collect::<Vec<_>>() {
+            let push = self.push_of(place, frontend, (finality, &block), false);
             self.push(place, push);
         }
     }
@@ -37,8 +37,8 @@ impl World {
     /// A frontend asks for a body.
     pub fn push_body(&mut self, place: Place, from: Place, number: u64) {
         let Some(process) = &self.nodes[place].process else { return };
-        let Some((certainty, block)) = process.application.known(number) else { return };
-        let push = self.push_of(place, from - self.nodes.len(), (certainty, block), true);
+        let Some((finality, block)) = process.application.known(number) else { return };
+        let push = self.push_of(place, from - self.nodes.len(), (finality, block), true);
         self.push(place, push);
     }
 
@@ -46,7 +46,7 @@ impl World {
         &self,
         place: Place,
         frontend: usize,
-        (certainty, block): (Certainty, &SharedBlock),
+        (finality, block): (Finality, &SharedBlock),
         is_asked: bool,
     ) -> BlockPush {
         let me = self.nodes[place].me;
@@ -54,7 +54,7 @@ impl World {
         let header = BlockHeader { ..block.header.clone() };
         let mut push = BlockPush {
             frontend,
-            certainty,
+            finality,
             header,
             metadata_value: block.metadata_value.clone(),
             data: (is_asked || source == me).then(|| block.data.clone()),

@@ -242,8 +242,8 @@ impl SignatureJudge for BlockKeys<'_> {
             data_hash: Bytes::copy_from_slice(&push.data_hash),
         };
         let signature = Signature(push.signature[..].try_into().map_err(|_| "no signature")?);
-        let (frontend, certainty, metadata_value) = (self.at, push.certainty, push.metadata_value.clone());
-        let push = BlockPush { frontend, certainty, header, metadata_value, data: None, signature };
+        let (frontend, finality, metadata_value) = (self.at, push.finality, push.metadata_value.clone());
+        let push = BlockPush { frontend, finality, header, metadata_value, data: None, signature };
         if push.is_signed_by(replica) { Ok(push) } else { Err("a wrong signature".to_owned()) }
     }
 
@@ -257,7 +257,7 @@ fn in_program(push: BlockPush) -> Option<Push> {
     Some(Push {
         channel: channel(),
         number: push.header.number,
-        certainty: push.certainty,
+        finality: push.finality,
         previous_hash: push.header.previous_hash[..].try_into().ok()?,
         data_hash: push.header.data_hash[..].try_into().ok()?,
         metadata_value: push.metadata_value,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, Sealed, Tentative};
 use replica_host::checkpoint::Checkpoint;
 use replica_host::replica::task::name_open_sessions;
@@ -250,7 +250,7 @@ impl World {
         if !self.keep_blocks(place) {
             return;
         }
-        blocks.iter().for_each(|block| self.push_block(place, Certainty::Decided, block));
+        blocks.iter().for_each(|block| self.push_block(place, Finality::Decided, block));
         self.plan_cut_timer(place);
     }
 
@@ -273,7 +273,7 @@ impl World {
                 self.counts.foretold += 1;
                 self.observe(&Observation::Foretold(me, &block));
             }
-            self.push_block(place, Certainty::Tentative(tentative.regency), &block);
+            self.push_block(place, Finality::Tentative(tentative.regency), &block);
         }
     }
 

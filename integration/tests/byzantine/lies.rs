@@ -7,7 +7,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::header_der;
 use fabric_proto::common::BlockData;
 use fabric_proto::metadata::{SignerHeader, metadata_value, signature_preimage};
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::Push;
 use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::frame::ToFrontend;
@@ -103,7 +103,7 @@ impl Signer {
         let push = Push {
             channel: self.channel.clone(),
             number: tip.next,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: tip.previous_hash,
             data_hash,
             metadata_value: value(),

@@ -13,7 +13,7 @@ use block_store::group::OrderingGroup;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::Push;
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH};
@@ -188,7 +188,7 @@ async fn what_a_lying_node_pushes_does_not_stay_in_memory() {
         let push = Push {
             channel: ChannelId::new(CHANNEL).unwrap(),
             number,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: [1; 32],
             data_hash: [2; 32],
             metadata_value: Bytes::from_static(b"value"),

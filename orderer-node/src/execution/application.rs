@@ -8,7 +8,7 @@ use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, 
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
 use replica_host::replica::clock::Clock;
 use replica_host::stages::Stage;
@@ -255,7 +255,7 @@ impl Application {
                 continue;
             }
             self.counts.tentative += 1;
-            let job = SigningJob { block, channel, certainty: Certainty::Tentative(tentative.regency) };
+            let job = SigningJob { block, channel, finality: Finality::Tentative(tentative.regency) };
             self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))?;
         }
         Ok(())
@@ -378,7 +378,7 @@ impl Application {
             }
             return Ok(());
         }
-        let job = SigningJob { block, channel, certainty: Certainty::Decided };
+        let job = SigningJob { block, channel, finality: Finality::Decided };
         self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))
     }
 

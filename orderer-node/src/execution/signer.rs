@@ -12,7 +12,7 @@ use blockcutter::CutBlock;
 use bytes::Bytes;
 use fabric_proto::common::{Block, BlockData, IdentifierHeader, MetadataSignature, SignatureHeader};
 use fabric_proto::metadata::{SignerHeader, block_metadata, ordered_by, signature_preimage};
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_shim::identity::signing::SigningIdentity;
 use futures::StreamExt as _;
 use prost::Message as _;
@@ -50,7 +50,7 @@ pub struct SigningJob {
     /// Where it goes, and how it is signed.
     pub channel: Arc<JoinedChannel>,
     /// Is it decided? What is not goes to frontends and to no ledger.
-    pub certainty: Certainty,
+    pub finality: Finality,
 }
 
 impl BlockSigner {
@@ -96,13 +96,13 @@ impl BlockSigner {
     }
 
     fn finish(&self, job: SigningJob) -> Result<Signed, Fault> {
-        let SigningJob { block, channel, certainty } = job;
-        match certainty {
-            Certainty::Decided => {
+        let SigningJob { block, channel, finality } = job;
+        match finality {
+            Finality::Decided => {
                 let (number, encoded) = self.assemble(&channel, block)?;
                 Ok(Signed::Decided(channel, number, encoded))
             }
-            Certainty::Tentative(regency) => {
+            Finality::Tentative(regency) => {
                 let signature = self.sign_block(&channel, &block)?;
                 let CutBlock { header, header_hash, metadata_value, data, .. } = block;
                 let data = BlockData { data }.encode_to_vec().into();

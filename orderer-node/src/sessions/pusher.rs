@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push, body_source};
 use frontend_shim::links::frame::ToFrontend;
 use mod_smart::{FrontendId, Regency};
@@ -142,7 +142,7 @@ impl Pusher {
         Some(Push {
             channel: self.channel.clone(),
             number: block.header.number,
-            certainty: Certainty::Tentative(block.regency),
+            finality: Finality::Tentative(block.regency),
             previous_hash: block.header.previous_hash.as_ref().try_into().ok()?,
             data_hash: block.header.data_hash.as_ref().try_into().ok()?,
             metadata_value: block.metadata_value.clone(),
@@ -189,7 +189,7 @@ impl Pusher {
         Some(Push {
             channel: self.channel.clone(),
             number: block.number,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: block.header.previous_hash.as_ref().try_into().ok()?,
             data_hash: block.header.data_hash.as_ref().try_into().ok()?,
             metadata_value: slot.value,

@@ -44,7 +44,7 @@ fn to_frontend() -> Vec<ToFrontend> {
     let push = Push {
         channel: channel(),
         number: 5,
-        certainty: Certainty::Decided,
+        finality: Finality::Decided,
         previous_hash: [1; 32],
         data_hash: [2; 32],
         metadata_value: Bytes::from_static(&[0x0a, 0]),
@@ -56,7 +56,7 @@ fn to_frontend() -> Vec<ToFrontend> {
         ToFrontend::Refused("another group".to_owned()),
         ToFrontend::Opened(opened),
         ToFrontend::Push(Push { body: Some(Bytes::from_static(b"body")), ..push.clone() }),
-        ToFrontend::Push(Push { certainty: Certainty::Tentative(Regency(3)), ..push.clone() }),
+        ToFrontend::Push(Push { finality: Finality::Tentative(Regency(3)), ..push.clone() }),
         ToFrontend::Push(push),
         ToFrontend::Pong(11),
     ];

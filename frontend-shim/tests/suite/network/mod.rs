@@ -21,7 +21,7 @@ use fabric_proto::common::{
 use fabric_proto::low_s::{Curve, to_low_s};
 use fabric_proto::metadata::{SignerHeader, block_metadata, metadata_value, signature_preimage, signatures_slot};
 use fabric_proto::orderer::BatchTimeout;
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push};
 use frontend_shim::channels::{Channel, Channels};
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
@@ -195,7 +195,7 @@ impl Network {
         Push {
             channel: channel_id(),
             number: block.number,
-            certainty: Certainty::Decided,
+            finality: Finality::Decided,
             previous_hash: block.previous_hash,
             data_hash: block.data_hash,
             metadata_value: block.value.clone(),

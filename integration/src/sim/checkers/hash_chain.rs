@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use frontend_client::finality::Certainty;
+use frontend_client::finality::Finality;
 use mod_smart::ReplicaId;
 
 use super::{Checker, Observation, Scene};
@@ -38,7 +38,7 @@ impl Checker for HashChain {
                     Some((hash, _)) if *hash == push.header.hash() => {}
                     Some(_) => return Err(format!("frontend {frontend} certified a false block {number}")),
                     // Final before anybody heard of the decision. What is cut later has to be this.
-                    None if pushes.iter().any(|(_, push)| push.certainty != Certainty::Decided) => {
+                    None if pushes.iter().any(|(_, push)| push.finality != Finality::Decided) => {
                         let first = pushes.first().map_or(ReplicaId(0), |(replica, _)| *replica);
                         self.chain.insert(number, (push.header.hash(), first));
                     }
