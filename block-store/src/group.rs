@@ -13,7 +13,7 @@ use mod_smart::codec::Writer;
 use mod_smart::quorum::ViewError;
 use mod_smart::{GroupId, ReplicaId, View, Voters};
 use replica_host::net::directory::{Contact, Members};
-use replica_host::settings::handshake::GroupTerms;
+use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::settings::{FaultModel, GroupSettings, Misfit, PLAIN, Settled};
 use replica_host::tls::Spki;
 use sha2::{Digest as _, Sha256};
@@ -139,8 +139,8 @@ impl OrderingGroup {
 
     /// What its members and frontends say of it when they meet.
     #[must_use]
-    pub fn terms(&self) -> GroupTerms {
-        GroupTerms { members: self.plain_id(), settings: self.settings().clone() }
+    pub fn terms(&self) -> HandshakeParameters {
+        HandshakeParameters { members: self.plain_id(), settings: self.settings().clone() }
     }
 
     /// The consenters in replica order.

@@ -46,7 +46,9 @@ moved! {
     group => block_store::group,
     group_policy => block_store::group::policy,
     group_settings => replica_host::settings,
-    group_terms => replica_host::settings::handshake,
+    group_terms => replica_host::settings::handshake {
+        pub use replica_host::settings::handshake::HandshakeParameters as GroupTerms;
+    },
     in_flight => frontend_client::in_flight,
     keys => replica_host::keys::frontend,
     ledger => block_store::ledger,

@@ -35,7 +35,7 @@ use replica_host::keys::frontend::Credential;
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use replica_host::replica::waiting_room::WaitingRoom;
-use replica_host::settings::handshake::GroupTerms;
+use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::stages::Stage;
 use replica_host::tls::Spki;
 use replica_host::work_pool::{ClientWork, WorkPool};
@@ -64,7 +64,7 @@ pub struct SessionHost {
     /// The group.
     pub view: View,
     /// What that is, as frontends are told.
-    pub terms: GroupTerms,
+    pub terms: HandshakeParameters,
     /// Its members, by the keys that never change.
     pub group: Arc<OrderingGroup>,
     /// By which TLS keys they are known now.

@@ -45,7 +45,7 @@ use crate::keys::{BindError, VoteBinding};
 use crate::log::pace::LogPace;
 use crate::net::directory::Directory;
 use crate::net::outbox::Outbox;
-use crate::settings::handshake::GroupTerms;
+use crate::settings::handshake::HandshakeParameters;
 use crate::stages::Stage;
 use crate::tls::identity::TlsIdentity;
 
@@ -55,7 +55,7 @@ pub struct MeshSetup {
     /// The ordering group.
     pub group: GroupId,
     /// Its members and settings, as they are told to other nodes.
-    pub terms: GroupTerms,
+    pub terms: HandshakeParameters,
     /// This replica.
     pub me: ReplicaId,
     /// What this node shows to its peers.
@@ -252,7 +252,7 @@ impl MeshHandle {
 #[derive(Debug)]
 struct Shared {
     group: GroupId,
-    terms: GroupTerms,
+    terms: HandshakeParameters,
     me: ReplicaId,
     identity: TlsIdentity,
     binding: VoteBinding,

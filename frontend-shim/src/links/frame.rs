@@ -21,7 +21,7 @@ use replica_host::log::printable::truncated;
 use replica_host::net::framing::REASON_BYTES_MAX;
 use replica_host::net::framing::small_bytes;
 use replica_host::net::framing::{Frame, encode_frame};
-use replica_host::settings::handshake::GroupTerms;
+use replica_host::settings::handshake::HandshakeParameters;
 
 /// The version of the protocol that this crate speaks.
 pub const VERSION: u16 = 2;
@@ -81,7 +81,7 @@ pub struct Hello {
     /// Does it want the bodies of blocks?
     pub bodies: Bodies,
     /// What it takes the group for.
-    pub terms: Box<GroupTerms>,
+    pub terms: Box<HandshakeParameters>,
 }
 
 /// From a node to a frontend.
@@ -201,7 +201,7 @@ impl Hello {
             1 => Bodies::SharedLedger,
             tag => return Err(CodecError::Tag(tag)),
         };
-        Ok(Self { version, group, credential, bodies, terms: GroupTerms::decode(reader, group)?.into() })
+        Ok(Self { version, group, credential, bodies, terms: HandshakeParameters::decode(reader, group)?.into() })
     }
 }
 

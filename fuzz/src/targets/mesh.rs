@@ -9,7 +9,7 @@ use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::keys::{VoteBinding, VoteKey};
 use replica_host::mesh::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
 use replica_host::net::framing::{Frame, encode_frame};
-use replica_host::settings::handshake::GroupTerms;
+use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::tls::identity::TlsIdentity;
 
 use crate::fixtures::{CONFIG, GROUP, settings};
@@ -60,10 +60,10 @@ fn frame(input: &[u8]) -> Outcome {
 fn frame_seeds() -> Vec<Seed> {
     let binding = |replica| VoteBinding::sign(GROUP, ReplicaId(replica), &VoteKey::derive(&pinned()), &pinned());
     let hello = |terms| Hello { group: GROUP, replica: ReplicaId(1), binding: binding(1), terms };
-    let settled = GroupTerms { members: GroupId([3; 32]), settings: settings() };
+    let settled = HandshakeParameters { members: GroupId([3; 32]), settings: settings() };
     let refusal = Refusal { version: MESH_VERSION + 1, reason: "another version".into() };
     let frames = [
-        ("hello", MeshFrame::Hello(hello(GroupTerms::plain(GROUP)))),
+        ("hello", MeshFrame::Hello(hello(HandshakeParameters::plain(GROUP)))),
         ("hello-settings", MeshFrame::Hello(hello(settled))),
         ("refused", MeshFrame::Refused(refusal)),
         ("consensus", MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"message") }),

@@ -14,7 +14,7 @@ use frontend_shim::links::frame::{Hello, Opened, Read, ToFrontend, ToNode, VERSI
 use futures::FutureExt as _;
 use mod_smart::{Answer, Digest, GroupId, Regency, ReplicaId, Sequence, SessionId};
 use replica_host::net::framing::{Frame, FrameError, FrameReader, encode_frame};
-use replica_host::settings::handshake::GroupTerms;
+use replica_host::settings::handshake::HandshakeParameters;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::journal::size;
@@ -198,10 +198,10 @@ fn reading_seeds() -> Vec<Seed> {
 
 fn frame_seeds() -> Vec<Seed> {
     let channel = || ChannelId::new("ch1").expect("a good name");
-    let terms = Box::new(GroupTerms::plain(GROUP));
+    let terms = Box::new(HandshakeParameters::plain(GROUP));
     let hello =
         |bodies| Hello { version: VERSION, group: GROUP, credential: credential(1), bodies, terms: terms.clone() };
-    let settled = GroupTerms { members: GroupId([3; 32]), settings: settings() };
+    let settled = HandshakeParameters { members: GroupId([3; 32]), settings: settings() };
     let opened = || Opened { channel: channel(), genesis: [1; 32], height: 4 };
     let answer =
         |answer| RequestAnswer { session: SessionId(1), sequence: Sequence(2), digest: Digest([3; 32]), answer };

@@ -13,7 +13,7 @@ use mod_smart::{GroupId, ReplicaId};
 use crate::keys::VoteBinding;
 use crate::keys::frontend::Credential;
 use crate::net::framing::{Frame, encode_frame};
-use crate::settings::handshake::GroupTerms;
+use crate::settings::handshake::HandshakeParameters;
 
 /// The version of the protocol that this crate speaks.
 pub const MESH_VERSION: u16 = 1;
@@ -57,7 +57,7 @@ pub struct Hello {
     /// Its vote key.
     pub binding: VoteBinding,
     /// What it takes the group for.
-    pub terms: GroupTerms,
+    pub terms: HandshakeParameters,
 }
 
 /// Why a link is not taken.
@@ -155,7 +155,7 @@ fn decode_hello(reader: &mut Reader) -> Result<Hello, MeshFrameError> {
     let group = GroupId(reader.array()?);
     let replica = ReplicaId(reader.u16()?);
     let binding = VoteBinding::decode(reader)?;
-    Ok(Hello { group, replica, binding, terms: GroupTerms::decode(reader, group)? })
+    Ok(Hello { group, replica, binding, terms: HandshakeParameters::decode(reader, group)? })
 }
 
 fn decode_refusal(reader: &mut Reader) -> Result<Refusal, MeshFrameError> {
@@ -218,13 +218,16 @@ mod tests {
                 group: GROUP,
                 replica: ReplicaId(3),
                 binding: binding(),
-                terms: GroupTerms::plain(GROUP),
+                terms: HandshakeParameters::plain(GROUP),
             }),
             MeshFrame::Hello(Hello {
                 group: GROUP,
                 replica: ReplicaId(3),
                 binding: binding(),
-                terms: GroupTerms { members: GroupId([6; 32]), settings: toml::from_str("window = 4").unwrap() },
+                terms: HandshakeParameters {
+                    members: GroupId([6; 32]),
+                    settings: toml::from_str("window = 4").unwrap(),
+                },
             }),
             MeshFrame::Refused(Refusal { version: 2, reason: "no".to_owned() }),
             MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"message") },

@@ -185,7 +185,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     let node = world.start(0).await;
     let one = &world.members[1].identity;
     let with = |group, replica, binding| {
-        MeshFrame::Hello(frame::Hello { group, replica, binding, terms: GroupTerms::plain(group) })
+        MeshFrame::Hello(frame::Hello { group, replica, binding, terms: HandshakeParameters::plain(group) })
     };
 
     let mut newer = world.hello(1).encode().to_vec();
@@ -199,7 +199,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     fake.say(with(elsewhere, ReplicaId(1), world.binding(1))).await;
     assert_eq!(fake.hear_refusal().await, "ordering group 08080808 is not served here");
 
-    let terms = GroupTerms { members: GROUP, settings: toml::from_str("window = 4").unwrap() };
+    let terms = HandshakeParameters { members: GROUP, settings: toml::from_str("window = 4").unwrap() };
     let (group, replica, binding) = (elsewhere, ReplicaId(1), world.binding(1));
     let mut fake = world.dial_as(one, 0).await;
     fake.say(MeshFrame::Hello(frame::Hello { group, replica, binding, terms })).await;

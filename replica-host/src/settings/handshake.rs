@@ -10,14 +10,14 @@ use crate::settings::{GroupSettings, PLAIN};
 
 /// Which members, under which settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupTerms {
+pub struct HandshakeParameters {
     /// What the same members are called under plain settings.
     pub members: GroupId,
     /// The settings that they go by.
     pub settings: GroupSettings,
 }
 
-impl GroupTerms {
+impl HandshakeParameters {
     /// The terms of a group with plain settings.
     #[must_use]
     pub const fn plain(group: GroupId) -> Self {
@@ -64,11 +64,11 @@ impl GroupTerms {
 mod tests {
     use super::*;
 
-    fn terms(settings: &str) -> GroupTerms {
-        GroupTerms { members: GroupId([1; 32]), settings: toml::from_str(settings).unwrap() }
+    fn terms(settings: &str) -> HandshakeParameters {
+        HandshakeParameters { members: GroupId([1; 32]), settings: toml::from_str(settings).unwrap() }
     }
 
-    fn encoded(terms: &GroupTerms) -> Reader {
+    fn encoded(terms: &HandshakeParameters) -> Reader {
         let mut writer = Writer::default();
         terms.encode(&mut writer);
         Reader::new(writer.finish())
@@ -78,14 +78,14 @@ mod tests {
     fn terms_survive_their_bytes_and_plain_ones_have_none() {
         let (plain, wide) = (terms("window = 1"), terms("window = 4"));
         assert_eq!(encoded(&plain).left(), 0);
-        assert_eq!(GroupTerms::decode(&mut encoded(&plain), plain.members), Ok(plain.clone()));
+        assert_eq!(HandshakeParameters::decode(&mut encoded(&plain), plain.members), Ok(plain.clone()));
         let mut reader = encoded(&wide);
-        assert_eq!(GroupTerms::decode(&mut reader, GroupId([9; 32])), Ok(wide));
+        assert_eq!(HandshakeParameters::decode(&mut reader, GroupId([9; 32])), Ok(wide));
         assert_eq!(reader.left(), 0);
         let mut writer = Writer::default();
         writer.raw(&[1; 32]);
         plain.settings.encode(&mut writer);
-        let spelt_out = GroupTerms::decode(&mut Reader::new(writer.finish()), plain.members);
+        let spelt_out = HandshakeParameters::decode(&mut Reader::new(writer.finish()), plain.members);
         assert!(matches!(spelt_out, Err(CodecError::Trailing(_))), "one frame has one encoding");
     }
 
@@ -96,6 +96,6 @@ mod tests {
                    was dialled and 1 at the frontend that dials";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));
         assert_eq!(node.difference(&node, "frontend"), None);
-        assert_eq!(node.difference(&GroupTerms { members: GroupId([2; 32]), ..frontend }, "frontend"), None);
+        assert_eq!(node.difference(&HandshakeParameters { members: GroupId([2; 32]), ..frontend }, "frontend"), None);
     }
 }

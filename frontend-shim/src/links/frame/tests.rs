@@ -23,9 +23,9 @@ fn credential() -> Credential {
 
 fn to_node() -> Vec<ToNode> {
     let group = GroupId([1; 32]);
-    let terms = Box::new(GroupTerms::plain(group));
+    let terms = Box::new(HandshakeParameters::plain(group));
     let hello = |bodies| Hello { version: VERSION, group, credential: credential(), bodies, terms: terms.clone() };
-    let settled = GroupTerms { members: GroupId([2; 32]), settings: toml::from_str("window = 4").unwrap() };
+    let settled = HandshakeParameters { members: GroupId([2; 32]), settings: toml::from_str("window = 4").unwrap() };
     vec![
         ToNode::Hello(hello(Bodies::Pushed)),
         ToNode::Hello(hello(Bodies::SharedLedger)),

@@ -130,7 +130,7 @@ impl World {
         let others = (0..self.members.len() as u16).filter(|&other| other != me);
         MeshSetup {
             group,
-            terms: GroupTerms::plain(group),
+            terms: HandshakeParameters::plain(group),
             me: ReplicaId(me),
             identity: self.members[usize::from(me)].identity.clone(),
             binding: self.binding_in(group, me),
@@ -208,7 +208,7 @@ impl World {
 
     pub(crate) fn hello(&self, member: u16) -> frame::MeshFrame {
         let binding = self.binding(member);
-        let terms = GroupTerms::plain(GROUP);
+        let terms = HandshakeParameters::plain(GROUP);
         frame::MeshFrame::Hello(frame::Hello { group: GROUP, replica: ReplicaId(member), binding, terms })
     }
 
