@@ -14,7 +14,7 @@ use crate::ledger::{Ledger, LedgerError, Tip};
 
 /// A stretch of a chain that one group orders.
 #[derive(Clone, Debug)]
-pub struct Era {
+pub struct ConsenterSpan {
     /// The config block that named its consenters first: block 0, or the last one that the group before ordered.
     pub founded_at: Tip,
     /// How often the chain had moved to other consenters.
@@ -47,7 +47,7 @@ pub enum HistoryError {
 ///
 /// # Errors
 /// The ledger holds no block, or cannot be read.
-pub fn eras(ledger: &Ledger) -> Result<Vec<Era>, HistoryError> {
+pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryError> {
     let newest = ledger.height().checked_sub(1).ok_or(HistoryError::Missing(0))?;
     let mut config_blocks = Vec::new();
     let mut number = last_config(ledger, newest)?;
@@ -56,29 +56,29 @@ pub fn eras(ledger: &Ledger) -> Result<Vec<Era>, HistoryError> {
         let Some(before) = number.checked_sub(1) else { break };
         number = last_config(ledger, before)?;
     }
-    let mut eras: Vec<Era> = Vec::new();
+    let mut consenter_spans: Vec<ConsenterSpan> = Vec::new();
     for number in config_blocks.into_iter().rev() {
         let block = read(ledger, number)?;
         let config = configured_by(&block, number)?;
-        match eras.last_mut().filter(|era| consenter_set::is_same(&era.config, &config)) {
-            Some(era) => era.config = config,
+        match consenter_spans.last_mut().filter(|span| consenter_set::is_same(&span.config, &config)) {
+            Some(span) => span.config = config,
             None => {
                 let header_hash = block.header.unwrap_or_default().hash();
                 let founded_at = Tip { number, header_hash };
-                eras.push(Era { founded_at, moves: eras.len() as u64, config });
+                consenter_spans.push(ConsenterSpan { founded_at, moves: consenter_spans.len() as u64, config });
             }
         }
     }
-    Ok(eras)
+    Ok(consenter_spans)
 }
 
 /// The stretch that block `number` belongs to. Block 0, which nobody orders, is taken for the first one's.
 #[must_use]
-pub fn era_of(eras: &[Era], number: u64) -> Option<&Era> {
-    eras.iter().rev().find(|era| era.founded_at.number < number).or_else(|| eras.first())
+pub fn span_of(consenter_spans: &[ConsenterSpan], number: u64) -> Option<&ConsenterSpan> {
+    consenter_spans.iter().rev().find(|span| span.founded_at.number < number).or_else(|| consenter_spans.first())
 }
 
-impl Era {
+impl ConsenterSpan {
     /// The group of its consenters, where members are set up like this.
     ///
     /// # Errors

@@ -37,7 +37,11 @@ moved! {
     descriptors => replica_host::net::descriptors,
     directory => replica_host::net::directory,
     disk => replica_host::disk,
-    eras => block_store::consenter_history,
+    eras => block_store::consenter_history {
+        pub use block_store::consenter_history::ConsenterSpan as Era;
+        pub use block_store::consenter_history::consenter_spans as eras;
+        pub use block_store::consenter_history::span_of as era_of;
+    },
     frame => crate::links::frame {
         pub use frontend_client::message::{Bodies, Push, RequestAnswer, body_source};
     },

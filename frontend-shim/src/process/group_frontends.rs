@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use block_store::consenter_history::{HistoryError, era_of, eras};
+use block_store::consenter_history::{HistoryError, consenter_spans, span_of};
 use block_store::group::{GroupError, OrderingGroup};
 use frontend_client::limits::SUBMIT_TIMEOUT;
 use frontend_client::message::Bodies;
@@ -101,9 +101,10 @@ impl GroupFrontends {
 impl Shared {
     /// Collects the blocks of a channel with the frontend of its group, which is started if it does not run.
     fn attach(&self, channel: &Arc<Channel>) -> Result<(OrderingGroup, FrontendHandle), ServeError> {
-        let eras = eras(channel.ledger())?;
-        let era = era_of(&eras, channel.ledger().certified_height().max(1)).ok_or(HistoryError::Missing(0))?;
-        let group = era.group(&self.settings)?;
+        let consenter_spans = consenter_spans(channel.ledger())?;
+        let span =
+            span_of(&consenter_spans, channel.ledger().certified_height().max(1)).ok_or(HistoryError::Missing(0))?;
+        let group = span.group(&self.settings)?;
         let frontend = self.frontend_of(&group)?;
         frontend.add_channel(Arc::clone(channel))?;
         Ok((group, frontend))

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use block_store::consenter_history::{Era, era_of, eras};
+use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
@@ -346,21 +346,21 @@ impl Inner {
         // As long as its last block lacks its certificate, the group before has work to do, and whoever follows pulls that block again.
         let next = if self.hosting.collects() { ledger.certified_height() } else { ledger.height() };
         let left = if ledger.height() > join.number {
-            let mut all = eras(&ledger)?;
-            let moves = era_of(&all, next.max(1)).map_or(0, |era| era.moves);
+            let mut all = consenter_spans(&ledger)?;
+            let moves = span_of(&all, next.max(1)).map_or(0, |span| span.moves);
             // Where later blocks are here already, the group before has only their certificates to collect.
             let is_newest = all.last().is_some_and(|newest| newest.moves <= moves);
-            all.retain(|era| era.moves <= moves);
-            let era = all.pop().context("a chain without a configuration")?;
+            all.retain(|span| span.moves <= moves);
+            let span = all.pop().context("a chain without a configuration")?;
             former = all;
-            let group = era.group(self.hosting.settings())?;
+            let group = span.group(self.hosting.settings())?;
             let left = self.former_groups(id, &ledger, &former)?;
             if left.is_closed(&ledger, group.id(), !is_newest)? {
                 tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
                     "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them");
             } else if let Some(membership) = self.keys.membership(&group) {
                 return Ok(Prepared::Consenter(Box::new(Ready {
-                    era,
+                    span,
                     group,
                     membership,
                     ledger,
@@ -370,7 +370,7 @@ impl Inner {
             } else {
                 self.hosting.set_elsewhere(id);
             }
-            former.push(era);
+            former.push(span);
             left
         } else {
             self.former_groups(id, &ledger, &[])?
@@ -476,12 +476,12 @@ impl Inner {
 /// A channel that this node orders.
 struct Ready {
     /// The stretch of its chain that is being ordered.
-    era: Era,
+    span: ConsenterSpan,
     group: OrderingGroup,
     membership: Membership,
     ledger: Arc<Ledger>,
     /// The stretches before it.
-    former: Vec<Era>,
+    former: Vec<ConsenterSpan>,
     /// How clients have seen it so far.
     served: Option<Arc<Channel>>,
 }
@@ -489,7 +489,7 @@ struct Ready {
 enum Prepared {
     Consenter(Box<Ready>),
     /// With the stretches of its chain that this node may have ordered.
-    Follower(Box<Follower>, Vec<Era>),
+    Follower(Box<Follower>, Vec<ConsenterSpan>),
 }
 
 /// Channels of one group come to it together.

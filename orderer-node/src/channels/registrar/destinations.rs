@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use block_store::body::read_body;
-use block_store::consenter_history::{Era, eras};
+use block_store::consenter_history::{ConsenterSpan, consenter_spans};
 use block_store::ledger::Ledger;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use bytes::Bytes;
@@ -139,8 +139,9 @@ impl Destinations for ChannelDestinations {
 
 /// The config block with which the channel left this group. Reads every config block.
 fn last_block_of(ledger: &Ledger, group: GroupId, settings: &GroupSettings) -> anyhow::Result<Option<u64>> {
-    let all = eras(ledger)?;
-    let next = |pair: &[Era]| (pair[0].group(settings).ok()?.id() == group).then_some(pair[1].founded_at.number);
+    let all = consenter_spans(ledger)?;
+    let next =
+        |pair: &[ConsenterSpan]| (pair[0].group(settings).ok()?.id() == group).then_some(pair[1].founded_at.number);
     Ok(all.windows(2).find_map(next))
 }
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
-use block_store::consenter_history::{Era, era_of, eras};
+use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
 use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
@@ -33,13 +33,13 @@ impl Inner {
         &self,
         id: &ChannelId,
         ledger: &Ledger,
-        former: &[Era],
+        former: &[ConsenterSpan],
     ) -> anyhow::Result<FormerGroups> {
         let settings = self.hosting.settings().clone();
         let mut noted = self.store.left(id)?;
         let known = noted.len();
-        for era in former {
-            noted.insert(note(ledger, era.group(&settings)?.id())?);
+        for span in former {
+            noted.insert(note(ledger, span.group(&settings)?.id())?);
         }
         if noted.len() > known {
             // Whoever loses its blocks with the power may still need the group.
@@ -89,10 +89,10 @@ impl FormerGroups {
             return is_closed;
         }
         let judge = || {
-            let all = eras(ledger)?;
-            let era = era_of(&all, next.max(1)).context("no configuration")?;
-            let has_later = all.last().is_some_and(|newest| newest.moves > era.moves);
-            self.is_closed(ledger, era.group(&self.settings)?.id(), has_later)
+            let all = consenter_spans(ledger)?;
+            let span = span_of(&all, next.max(1)).context("no configuration")?;
+            let has_later = all.last().is_some_and(|newest| newest.moves > span.moves);
+            self.is_closed(ledger, span.group(&self.settings)?.id(), has_later)
         };
         let is_closed = judge().unwrap_or(false);
         *judged = Some((sequence, is_closed));

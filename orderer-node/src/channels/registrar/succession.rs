@@ -10,7 +10,7 @@
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwapOption;
-use block_store::consenter_history::Era;
+use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::Command;
@@ -43,11 +43,11 @@ impl Inner {
         ready: Ready,
         arrival: Arrival,
     ) -> anyhow::Result<(Joining, Arc<JoinedChannel>)> {
-        let Ready { era, group, membership, ledger, served, .. } = ready;
-        let (config, id) = (era.config.clone(), era.config.channel_id().clone());
+        let Ready { span, group, membership, ledger, served, .. } = ready;
+        let (config, id) = (span.config.clone(), span.config.channel_id().clone());
         let mark = self.store.marked(&id)?;
-        let is_taken_over = is_taken_over(mark, &ledger, era.founded_at.number);
-        let opening = if is_taken_over { None } else { opening(&id, &ledger, &era)? };
+        let is_taken_over = is_taken_over(mark, &ledger, span.founded_at.number);
+        let opening = if is_taken_over { None } else { opening(&id, &ledger, &span)? };
         let opening = ArcSwapOption::new(opening.map(Arc::new));
         if let Some(flaw) = belief::flaw(&config) {
             tracing::warn!(channel = %id, "{flaw}");
@@ -63,7 +63,7 @@ impl Inner {
         let style = signature_style(&config, &group, membership.me);
         let (open, moved, is_refused) =
             (watch::Sender::new(false), watch::Sender::new(None), watch::Sender::new(false));
-        let (opened_at, newest) = (era.founded_at, NewestConfig::default());
+        let (opened_at, newest) = (span.founded_at, NewestConfig::default());
         let channel =
             JoinedChannel { ledger, served, style, opened_at, is_taken_over, opening, open, moved, is_refused, newest };
         let (channel, inner, group_id) = (Arc::new(channel), Arc::downgrade(self), group.id());
@@ -94,24 +94,30 @@ impl Inner {
     pub(super) fn rejoin_former(
         &self,
         id: &ChannelId,
-        former: &[Era],
+        former: &[ConsenterSpan],
         channel: Option<&JoinedChannel>,
     ) -> Vec<Joining> {
         let next = |at: usize| former.get(at + 1).map(|next| next.founded_at);
-        let rejoin = |(at, era)| self.rejoin_one(id, era, channel.map(|now| (now, next(at).unwrap_or(now.opened_at))));
+        let rejoin =
+            |(at, span)| self.rejoin_one(id, span, channel.map(|now| (now, next(at).unwrap_or(now.opened_at))));
         former.iter().enumerate().filter_map(rejoin).collect()
     }
 
     /// With the last block that the group has ordered of the channel: it may not know that, if it was born again.
-    fn rejoin_one(&self, id: &ChannelId, era: &Era, channel: Option<(&JoinedChannel, Tip)>) -> Option<Joining> {
-        let group = era.group(self.hosting.settings()).ok().filter(|group| self.hosting.has_worked(group.id()))?;
+    fn rejoin_one(
+        &self,
+        id: &ChannelId,
+        span: &ConsenterSpan,
+        channel: Option<(&JoinedChannel, Tip)>,
+    ) -> Option<Joining> {
+        let group = span.group(self.hosting.settings()).ok().filter(|group| self.hosting.has_worked(group.id()))?;
         let membership = self.keys.membership(&group)?;
-        let style = signature_style(&era.config, &group, membership.me);
+        let style = signature_style(&span.config, &group, membership.me);
         let former = channel.map(|(now, last)| JoinedChannel {
             ledger: Arc::clone(&now.ledger),
             served: Arc::clone(&now.served),
             style,
-            opened_at: era.founded_at,
+            opened_at: span.founded_at,
             is_taken_over: now.is_taken_over,
             opening: ArcSwapOption::empty(),
             open: watch::Sender::new(false),
@@ -120,12 +126,12 @@ impl Inner {
             newest: NewestConfig::default(),
         });
         let former = former.map(|former| (id.clone(), Arc::new(former))).into_iter().collect();
-        let (config, channels, arrival) = (era.config.clone(), Vec::new(), Arrival::Here);
+        let (config, channels, arrival) = (span.config.clone(), Vec::new(), Arrival::Here);
         Some(Joining { config, group, membership, channels, former, arrival })
     }
 
     /// Brings a channel back to the groups that have ordered it before: members who come late find its old blocks there, with our signatures.
-    pub(super) async fn rejoin_all_former(&self, id: &ChannelId, former: &[Era], channel: &JoinedChannel) {
+    pub(super) async fn rejoin_all_former(&self, id: &ChannelId, former: &[ConsenterSpan], channel: &JoinedChannel) {
         for joining in self.rejoin_former(id, former, Some(channel)) {
             let group = joining.group.id();
             if let Err(error) = self.hosting.attach(joining).await {
@@ -248,13 +254,13 @@ async fn wait_for_move(inner: Weak<Inner>, collects: bool, id: ChannelId, channe
 }
 
 /// How to ask the group of this stretch to open the channel. None if it has made blocks of it. Reads files.
-fn opening(id: &ChannelId, ledger: &Ledger, era: &Era) -> anyhow::Result<Option<Command>> {
-    let Tip { number, .. } = era.founded_at;
-    if era.moves > 0 && ledger.height() > number + 1 {
+fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
+    let Tip { number, .. } = span.founded_at;
+    if span.moves > 0 && ledger.height() > number + 1 {
         return Ok(None);
     }
-    if era.moves > 0 {
-        return take_up_at(id, ledger, era.founded_at).map(Some);
+    if span.moves > 0 {
+        return take_up_at(id, ledger, span.founded_at).map(Some);
     }
     let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
     Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))

@@ -88,12 +88,12 @@ impl Civil {
         let days = since_epoch.as_secs() / DAY_SECONDS;
         // Days since the first of March of year 0, in eras of 400 years, which all have the same number of days.
         let shifted = days + 719_468;
-        let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
+        let (span, day_of_era) = (shifted / 146_097, shifted % 146_097);
         let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
         let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
         let month_from_march = (5 * day_of_year + 2) / 153;
         let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-        let year = year_of_era + era * 400 + u64::from(month <= 2);
+        let year = year_of_era + span * 400 + u64::from(month <= 2);
         Self {
             year: i64::try_from(year).unwrap_or(i64::MAX),
             month,
