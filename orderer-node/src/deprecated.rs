@@ -25,9 +25,17 @@ frontend_shim::moved! {
         pub use replica_host::replica::waiting_room::WaitingRoom;
     },
     left_over => crate::execution::resubmission,
-    listener => replica_host::net::listener,
+    listener => replica_host::net::listener {
+        pub use replica_host::net::listener::Acceptor as Door;
+        pub use replica_host::net::listener::Acceptors as Doors;
+        pub use replica_host::net::listener::acceptor as door;
+        pub use replica_host::net::listener::classifying_acceptor as judging_door;
+    },
     logging => crate::operations::logging,
-    mesh => replica_host::mesh,
+    mesh => replica_host::mesh {
+        pub use replica_host::mesh::MeshAcceptor as MeshDoor;
+        pub use replica_host::mesh::MeshAcceptorCounters as MeshDoorCounters;
+    },
     orderer_yaml => crate::config::orderer_yaml,
     own_requests => replica_host::replica::own_requests,
     own_votes => replica_host::replica::own_votes,

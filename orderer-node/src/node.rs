@@ -18,11 +18,11 @@ use frontend_shim::links::router::Router;
 use frontend_shim::process::status::Counters;
 use frontend_shim::release::Stamp;
 use replica_host::log::pace::LogPace;
-use replica_host::mesh::MeshDoor;
+use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{
-    Accepted, Door, Doors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX,
-    Security, Standing, door, judging_door,
+    Accepted, Acceptor, Acceptors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits,
+    MESH_CONNECTIONS_MAX, Security, Standing, acceptor, classifying_acceptor,
 };
 use replica_host::stages::{self, Stage};
 use replica_host::tls::identity::TlsIdentity;
@@ -161,7 +161,7 @@ impl Node {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
             None => None,
         };
-        let (mesh_door, router) = (MeshDoor::new(), Arc::new(Router::new()));
+        let (mesh_door, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
         let registrar = self.registrar(config, (&mesh_door, &router), faults.clone()).await?;
 
         let counters = Arc::new(Counters::default());
@@ -169,14 +169,14 @@ impl Node {
             .signing_with(Arc::new(self.msp.identity().clone()))
             .authenticating(config.authentication);
         let service = services::bounded(service, config);
-        let (grpc, accepted_grpc) = door(descriptors::connections(GRPC_CONNECTIONS_MAX));
-        let (mesh, accepted_mesh) = door(MESH_CONNECTIONS_MAX);
+        let (grpc, accepted_grpc) = acceptor(descriptors::connections(GRPC_CONNECTIONS_MAX));
+        let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
         let (frontend, accepted_frontends) = frontend_door(registrar.clone());
-        let private = Doors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
+        let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
         let grpc = config.embedded_frontend.then_some(grpc);
         let doors = match cluster {
-            Some(_) => Doors { grpc, mesh: None, frontend: None },
-            None => Doors { grpc, ..private.clone() },
+            Some(_) => Acceptors { grpc, mesh: None, frontend: None },
+            None => Acceptors { grpc, ..private.clone() },
         };
         let binds = config.tls.as_ref().is_some_and(|tls| tls.client_auth_required);
         let address = listener.address();
@@ -228,7 +228,7 @@ impl Node {
     async fn registrar(
         &mut self,
         config: &Resolved,
-        (mesh_door, router): (&MeshDoor, &Arc<Router>),
+        (mesh_door, router): (&MeshAcceptor, &Arc<Router>),
         faults: Faults,
     ) -> anyhow::Result<Registrar> {
         let hosting = HostingSetup {
@@ -312,11 +312,11 @@ async fn serve_clients(
 }
 
 /// Where frontends in other processes come in, and readers of blocks.
-fn frontend_door(registrar: Registrar) -> (Door, mpsc::Receiver<Accepted>) {
+fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let judge = move |certificate: &CertificateDer<'static>| {
         visitors::standing(&registrar.hosting().session_hosts(), certificate)
     };
-    judging_door(FRONTEND_PLACES, Arc::new(judge))
+    classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
 }
 
 /// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.

@@ -37,7 +37,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub use self::announcements::Announcements;
 use self::counters::Meter;
 pub use self::counters::PeerCounters;
-pub use self::door::{MeshDoor, MeshDoorCounters};
+pub use self::door::{MeshAcceptor, MeshAcceptorCounters};
 pub use self::frame::MESH_VERSION;
 pub use self::limits::MeshLimits;
 use crate::keys::VoteKeys;
@@ -123,7 +123,7 @@ pub struct MeshHandle {
 pub struct Mesh;
 
 impl Mesh {
-    /// Starts dialling the peers. Links that peers dial are taken once [`MeshDoor::open`] has been given the handle.
+    /// Starts dialling the peers. Links that peers dial are taken once [`MeshAcceptor::open`] has been given the handle.
     /// Must be called inside a tokio runtime.
     ///
     /// # Errors

@@ -15,9 +15,9 @@ use orderer_node::client::{DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use orderer_node::keys::NodeKeyring;
 use prost::Message as _;
 use replica_host::keys::{VoteBinding, VoteKey};
-use replica_host::mesh::{Mesh, MeshDoor, MeshEvent, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::mesh::{Mesh, MeshAcceptor, MeshEvent, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
-use replica_host::net::listener::{Accepted, Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use replica_host::net::listener::{Accepted, Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth};
 use tokio::sync::{mpsc, watch};
@@ -75,17 +75,17 @@ impl FalseNode {
         })?;
 
         let mut tasks = JoinSet::new();
-        let (grpc, _) = door(64);
-        let (to_mesh, mesh_links) = door(64);
-        let (to_frontends, sessions) = door(64);
-        let doors = Doors { grpc: Some(grpc), mesh: Some(to_mesh), frontend: Some(to_frontends) };
+        let (grpc, _) = acceptor(64);
+        let (to_mesh, mesh_links) = acceptor(64);
+        let (to_frontends, sessions) = acceptor(64);
+        let acceptors = Acceptors { grpc: Some(grpc), mesh: Some(to_mesh), frontend: Some(to_frontends) };
         if manners == Manners::Silent {
             tasks.spawn(keep(mesh_links));
             tasks.spawn(keep(sessions));
         } else {
-            let door = MeshDoor::new();
-            door.open(&mesh);
-            tasks.spawn(door.run(mesh_links));
+            let acceptor = MeshAcceptor::new();
+            acceptor.open(&mesh);
+            tasks.spawn(acceptor.run(mesh_links));
             if let Manners::Pushes(lie) = manners {
                 let tip = follow(&mut tasks, network, &genesis)?;
                 let signer = Arc::new(Signer { channel: config.channel_id().clone(), identity });
@@ -97,7 +97,7 @@ impl FalseNode {
         let security =
             Security::Tls(tls::server_config(&server, &[ALPN_GRPC, ALPN_MESH, ALPN_FRONTEND], ClientAuth::Requested)?);
         let listener = Listener::bind(network.address(4).parse()?).await?;
-        let listener = listener.start(security, doors, ListenerLimits::default());
+        let listener = listener.start(security, acceptors, ListenerLimits::default());
         let view = group.view().clone();
         Ok(Self { me, view, keyring, vote_key, mesh, events, _listener: listener, _tasks: tasks })
     }

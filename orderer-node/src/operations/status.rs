@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use frontend_shim::channels::Channels;
 use frontend_shim::process::status::{Counters, StatusReport};
-use replica_host::mesh::MeshDoor;
+use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
 
@@ -36,7 +36,7 @@ pub struct NodeStatus {
     /// The channels joined, and the groups hosted.
     pub registrar: Registrar,
     /// Where links come in.
-    pub mesh_door: MeshDoor,
+    pub mesh_door: MeshAcceptor,
     /// Where connections come in.
     pub listeners: Vec<ListenerHandle>,
 }

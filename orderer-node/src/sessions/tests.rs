@@ -12,7 +12,7 @@ use frontend_client::message::{Bodies, Push};
 use frontend_shim::links::frame::{Hello, Read, ToFrontend, ToNode, VERSION};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
-use replica_host::net::listener::{Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use replica_host::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, ServerTrust};
 use tokio::io::{ReadHalf, WriteHalf};
@@ -39,10 +39,10 @@ struct Connection {
 impl Node {
     async fn start(world: &World, ledger: &Arc<Ledger>) -> Self {
         let (host, identity) = (world.host(1, ledger), world.tls[1].clone());
-        let (frontend, mut accepted) = door(16);
+        let (frontend, mut accepted) = acceptor(16);
         let config = tls::server_config(&identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let doors = Doors { frontend: Some(frontend), ..Doors::default() };
+        let doors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
         let listener = listener.start(Security::Tls(config), doors, ListenerLimits::default());
         let (hosts, following) = ([Arc::clone(&host)], Arc::clone(&host));
         tokio::spawn(async move { following.follow_configurations().await });

@@ -18,7 +18,7 @@ use orderer_node::operations::{
     self, ConsenterCertificate, DiskSpace, LogSpec, Observed, Operations, ProcessFigures, Snapshot, Version,
     WatchedCertificate,
 };
-use replica_host::mesh::{MeshDoorCounters, PeerCounters};
+use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
 use replica_host::stages::{StageFigures, StageReport};
 use tokio_util::sync::CancellationToken;
@@ -149,7 +149,7 @@ fn report() -> NodeReport {
         groups: vec![group()],
         left_over: Vec::new(),
         resting: Vec::new(),
-        mesh_door: MeshDoorCounters { strangers: 2, ..MeshDoorCounters::default() },
+        mesh_door: MeshAcceptorCounters { strangers: 2, ..MeshAcceptorCounters::default() },
         frontends: vec![frontend()],
         listeners: vec![ListenerCounters { accepted: 12, ..ListenerCounters::default() }],
         stages: StageReport {

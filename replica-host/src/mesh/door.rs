@@ -27,7 +27,7 @@ use crate::tls::Spki;
 
 /// Routes accepted links to the mesh of the group they name. Clones are the same door.
 #[derive(Clone, Debug, Default)]
-pub struct MeshDoor {
+pub struct MeshAcceptor {
     inner: Arc<Inner>,
 }
 
@@ -42,7 +42,7 @@ struct Inner {
 
 /// How often what happened to connections that were not, or not yet, links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct MeshDoorCounters {
+pub struct MeshAcceptorCounters {
     /// Links taken.
     pub accepted: u64,
     /// Connections with a certificate that no group names.
@@ -73,7 +73,7 @@ struct Tally {
     banned: AtomicU64,
 }
 
-impl MeshDoor {
+impl MeshAcceptor {
     /// A door with no mesh behind it.
     #[must_use]
     pub fn new() -> Self {
@@ -115,10 +115,10 @@ impl MeshDoor {
 
     /// How often what happened so far.
     #[must_use]
-    pub fn counters(&self) -> MeshDoorCounters {
+    pub fn counters(&self) -> MeshAcceptorCounters {
         let tally = &self.inner.tally;
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        MeshDoorCounters {
+        MeshAcceptorCounters {
             accepted: read(&tally.accepted),
             strangers: read(&tally.strangers),
             garbled: read(&tally.garbled),

@@ -228,7 +228,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
 
     let mut good = world.join_as(1, 0).await;
     assert!(matches!(good.hear().await, Some(MeshFrame::Hello(hello)) if hello.replica == ReplicaId(0)));
-    let expected = MeshDoorCounters {
+    let expected = MeshAcceptorCounters {
         accepted: 1,
         garbled: 1,
         versions: 1,

@@ -1,7 +1,7 @@
 //! The sockets other machines connect to: one TLS listener for three protocols, told apart by ALPN.
 //!
 //! `h2`, or no ALPN at all, is gRPC; [`tls::ALPN_MESH`] and [`tls::ALPN_FRONTEND`] are the private protocols. What comes out is an
-//! authenticated byte stream in the bounded queue of its [`Door`], with the peer's address and the certificates whose
+//! authenticated byte stream in the bounded queue of its [`Acceptor`], with the peer's address and the certificates whose
 //! key it has proved to hold. Whether those certificates are the right ones is the business of whoever takes it from
 //! there; that there is one at all is checked here for the private protocols. Contract 1.2.
 //!
@@ -10,7 +10,7 @@
 //! ([`places`]). Handshakes are bounded in time and in number. When too many run at once, the oldest gives way once it has had a fair
 //! chance: who connects and then says nothing disturbs nobody else.
 
-mod door;
+mod acceptor;
 mod handshakes;
 mod places;
 mod socket;
@@ -28,9 +28,9 @@ use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::door::{
-    Accepted, Door, Doors, FRONTEND_CONNECTIONS_MAX, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Judge,
-    MESH_CONNECTIONS_MAX, door, judging_door,
+pub use self::acceptor::{
+    Accepted, Acceptor, Acceptors, FRONTEND_CONNECTIONS_MAX, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Judge,
+    MESH_CONNECTIONS_MAX, acceptor, classifying_acceptor,
 };
 use self::handshakes::Handshakes;
 pub use self::places::{PlaceLimits, Standing};
@@ -135,12 +135,12 @@ impl Listener {
 
     /// Begins to accept. Must be called inside a tokio runtime.
     #[must_use]
-    pub fn start(self, security: Security, doors: Doors, limits: ListenerLimits) -> ListenerHandle {
+    pub fn start(self, security: Security, acceptors: Acceptors, limits: ListenerLimits) -> ListenerHandle {
         let tls = match security {
             Security::Plain => None,
             Security::Tls(config) => Some(config),
         };
-        let shared = Arc::new(Shared { tls: ArcSwapOption::new(tls), doors, limits, tally: Tally::default() });
+        let shared = Arc::new(Shared { tls: ArcSwapOption::new(tls), acceptors, limits, tally: Tally::default() });
         let accepting = tokio::spawn(accept_all(self.tcp, Arc::clone(&shared)));
         ListenerHandle { address: self.address, shared, _accepting: AbortOnDropHandle::new(accepting) }
     }
@@ -171,7 +171,7 @@ impl ListenerHandle {
 #[derive(Debug)]
 struct Shared {
     tls: ArcSwapOption<rustls::ServerConfig>,
-    doors: Doors,
+    acceptors: Acceptors,
     limits: ListenerLimits,
     tally: Tally,
 }

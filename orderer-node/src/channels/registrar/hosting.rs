@@ -21,7 +21,7 @@ use mod_smart::{GroupId, Limits, ReplicaId};
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
 use replica_host::keys::{VoteBinding, VoteKey};
-use replica_host::mesh::{Mesh, MeshDoor, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
@@ -70,7 +70,7 @@ pub struct HostingSetup {
     /// Signs.
     pub sign: WorkPool,
     /// Where links of other replicas come in.
-    pub mesh_door: MeshDoor,
+    pub mesh_door: MeshAcceptor,
     /// Where the envelopes of clients are sent; none if this node serves no clients.
     pub router: Option<Arc<Router>>,
     /// Where faults go.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use frontend_shim::channels::traffic::TrafficSnapshot;
 use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::process::status::StatusReport;
-use replica_host::mesh::{MeshDoorCounters, PeerCounters};
+use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
 use replica_host::stages::{self, StageReport};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ pub struct NodeReport {
     /// What waits on the disk for the new groups of channels that moved.
     pub left_over: Vec<LeftOverReport>,
     /// Where links come in.
-    pub mesh_door: MeshDoorCounters,
+    pub mesh_door: MeshAcceptorCounters,
     /// The frontends embedded.
     pub frontends: Vec<FrontendCounters>,
     /// Where connections come in.

@@ -17,7 +17,7 @@ use crate::keys::frontend::Credential;
 use crate::net::directory::{Contact, Contacts};
 use crate::net::framing::{FIRST_NOTICE, Frame};
 use crate::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
-use crate::net::listener::{Doors, Listener, ListenerHandle, ListenerLimits, Security, door};
+use crate::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
 use crate::test_keys::{TestKey, certificate, pinned};
 use crate::tls::{self, ALPN_MESH, ClientAuth, ServerTrust, Spki};
 
@@ -44,7 +44,7 @@ pub(crate) struct Node {
     pub(crate) events: mpsc::Receiver<MeshEvent>,
     pub(crate) keyring: Arc<VoteKeys>,
     pub(crate) announcements: Arc<dyn Announcements>,
-    pub(crate) door: MeshDoor,
+    pub(crate) door: MeshAcceptor,
     _running: AbortOnDropHandle<()>,
     _listener: ListenerHandle,
 }
@@ -156,14 +156,14 @@ impl World {
     }
 
     pub(crate) async fn start_with(&self, setup: MeshSetup) -> Node {
-        let (mesh_door, accepted) = door(100);
-        let doors = Doors { mesh: Some(mesh_door), ..Doors::default() };
+        let (mesh_door, accepted) = acceptor(100);
+        let doors = Acceptors { mesh: Some(mesh_door), ..Acceptors::default() };
         let tls = tls::server_config(&setup.identity, &[ALPN_MESH], ClientAuth::Requested).unwrap();
         let listener = self.bind(setup.me.0).await;
         let listener = listener.start(Security::Tls(tls), doors, ListenerLimits::default());
         let (keyring, announcements) = (Arc::clone(&setup.keyring), Arc::clone(&setup.announcements));
         let (mesh, events) = Mesh::start(setup).unwrap();
-        let door = MeshDoor::new();
+        let door = MeshAcceptor::new();
         door.open(&mesh);
         let running = AbortOnDropHandle::new(tokio::spawn(door.clone().run(accepted)));
         Node { mesh, events, keyring, announcements, door, _running: running, _listener: listener }

@@ -11,7 +11,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::server::TlsStream;
 
-use super::door::{Accepted, Door};
+use super::acceptor::{Accepted, Acceptor};
 use super::places::{Entrance, Owner, Place, Standing};
 use super::{Shared, Socket, count, prepare};
 use crate::tls::{self, Protocol, TlsError};
@@ -93,20 +93,20 @@ async fn receive(stream: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
 }
 
 fn pass_plain(stream: TcpStream, peer: SocketAddr, shared: &Shared) {
-    let Some(door) = &shared.doors.grpc else { return reject_unserved(peer, shared) };
+    let Some(acceptor) = &shared.acceptors.grpc else { return reject_unserved(peer, shared) };
     let certificates = Vec::new();
-    let Some((place, standing)) = enter(door, peer, &certificates, shared) else { return };
-    pass(door, Accepted { socket: Socket::plain(stream, place), peer, certificates, standing }, shared);
+    let Some((place, standing)) = enter(acceptor, peer, &certificates, shared) else { return };
+    pass(acceptor, Accepted { socket: Socket::plain(stream, place), peer, certificates, standing }, shared);
 }
 
 fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
     let (_, session) = stream.get_ref();
-    let (door, is_private) = match tls::protocol_of(session) {
-        Protocol::Grpc => (&shared.doors.grpc, false),
-        Protocol::Mesh => (&shared.doors.mesh, true),
-        Protocol::Frontend => (&shared.doors.frontend, true),
+    let (acceptor, is_private) = match tls::protocol_of(session) {
+        Protocol::Grpc => (&shared.acceptors.grpc, false),
+        Protocol::Mesh => (&shared.acceptors.mesh, true),
+        Protocol::Frontend => (&shared.acceptors.frontend, true),
     };
-    let Some(door) = door else { return reject_unserved(peer, shared) };
+    let Some(acceptor) = acceptor else { return reject_unserved(peer, shared) };
     let certificates = session.peer_certificates().unwrap_or_default();
     if is_private && certificates.is_empty() {
         count(&shared.tally.without_certificate);
@@ -114,18 +114,18 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
         return;
     }
     let certificates: Vec<_> = certificates.iter().map(|certificate| certificate.clone().into_owned()).collect();
-    let Some((place, standing)) = enter(door, peer, &certificates, shared) else { return };
-    pass(door, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing }, shared);
+    let Some((place, standing)) = enter(acceptor, peer, &certificates, shared) else { return };
+    pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing }, shared);
 }
 
 /// A place behind the door, and what the door takes the visitor for.
 fn enter(
-    door: &Door,
+    acceptor: &Acceptor,
     peer: SocketAddr,
     certificates: &[CertificateDer<'static>],
     shared: &Shared,
 ) -> Option<(Place, Standing)> {
-    let (entrance, standing) = door.enter(peer, certificates);
+    let (entrance, standing) = acceptor.enter(peer, certificates);
     match entrance {
         Entrance::Free(place) => Some((place, standing)),
         Entrance::InPlaceOfAnother(place) => {
@@ -139,9 +139,9 @@ fn enter(
     }
 }
 
-fn pass(door: &Door, accepted: Accepted, shared: &Shared) {
+fn pass(acceptor: &Acceptor, accepted: Accepted, shared: &Shared) {
     let peer = accepted.peer;
-    if door.pass(accepted) {
+    if acceptor.pass(accepted) {
         count(&shared.tally.accepted);
     } else {
         reject_unserved(peer, shared);

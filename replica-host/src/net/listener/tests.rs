@@ -31,15 +31,16 @@ fn config(identity: &TlsIdentity) -> Arc<rustls::ServerConfig> {
 
 async fn world(limits: ListenerLimits, connections_max: usize) -> World {
     let (server, client) = (certificate("server"), certificate("client"));
-    let (doors, [grpc, mesh, frontend]) = doors(connections_max);
+    let (acceptors, [grpc, mesh, frontend]) = acceptors(connections_max);
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let listener = listener.start(Security::Tls(config(&server)), doors, limits);
+    let listener = listener.start(Security::Tls(config(&server)), acceptors, limits);
     World { listener, server, client, grpc, mesh, frontend }
 }
 
-fn doors(connections_max: usize) -> (Doors, [mpsc::Receiver<Accepted>; 3]) {
-    let ((grpc, a), (mesh, b), (frontend, c)) = (door(connections_max), door(connections_max), door(connections_max));
-    (Doors { grpc: Some(grpc), mesh: Some(mesh), frontend: Some(frontend) }, [a, b, c])
+fn acceptors(connections_max: usize) -> (Acceptors, [mpsc::Receiver<Accepted>; 3]) {
+    let ((grpc, a), (mesh, b), (frontend, c)) =
+        (acceptor(connections_max), acceptor(connections_max), acceptor(connections_max));
+    (Acceptors { grpc: Some(grpc), mesh: Some(mesh), frontend: Some(frontend) }, [a, b, c])
 }
 
 type Dialled = tokio_rustls::client::TlsStream<TcpStream>;
@@ -65,8 +66,8 @@ impl World {
     }
 }
 
-async fn next(door: &mut mpsc::Receiver<Accepted>) -> Accepted {
-    timeout(Duration::from_secs(10), door.recv()).await.unwrap().unwrap()
+async fn next(acceptor: &mut mpsc::Receiver<Accepted>) -> Accepted {
+    timeout(Duration::from_secs(10), acceptor.recv()).await.unwrap().unwrap()
 }
 
 /// Both ends are the ends of the same connection.
@@ -98,8 +99,8 @@ async fn each_protocol_comes_out_of_its_own_door_with_the_certificate() {
         assert_eq!(Spki::of_certificate(&accepted.certificates[0]).unwrap(), key);
         assert_joined(dialled, accepted).await;
     }
-    for door in [&mut world.grpc, &mut world.mesh, &mut world.frontend] {
-        assert!(door.try_recv().is_err(), "nothing came out twice");
+    for acceptor in [&mut world.grpc, &mut world.mesh, &mut world.frontend] {
+        assert!(acceptor.try_recv().is_err(), "nothing came out twice");
     }
     assert_eq!(world.listener.counters(), ListenerCounters { accepted: 4, ..ListenerCounters::default() });
 }
@@ -121,9 +122,9 @@ async fn only_grpc_comes_in_without_a_certificate() {
 
 #[tokio::test]
 async fn a_plain_listener_serves_grpc_only() {
-    let (doors, [mut grpc, mut mesh, _]) = doors(10);
+    let (acceptors, [mut grpc, mut mesh, _]) = acceptors(10);
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let listener = listener.start(Security::Plain, doors, ListenerLimits::default());
+    let listener = listener.start(Security::Plain, acceptors, ListenerLimits::default());
     let mut dialled = TcpStream::connect(listener.address()).await.unwrap();
     dialled.write_all(b"PRI").await.unwrap();
     let mut accepted = next(&mut grpc).await;
@@ -137,11 +138,11 @@ async fn a_plain_listener_serves_grpc_only() {
 #[tokio::test]
 async fn a_protocol_without_a_door_is_not_served() {
     let (server, client) = (certificate("server"), certificate("client"));
-    let (mesh_door, mut mesh) = door(10);
-    let doors = Doors { mesh: Some(mesh_door), ..Doors::default() };
+    let (mesh_door, mut mesh) = acceptor(10);
+    let acceptors = Acceptors { mesh: Some(mesh_door), ..Acceptors::default() };
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let listener = listener.start(Security::Tls(config(&server)), doors, ListenerLimits::default());
-    let (_, [grpc, unused, frontend]) = self::doors(1);
+    let listener = listener.start(Security::Tls(config(&server)), acceptors, ListenerLimits::default());
+    let (_, [grpc, unused, frontend]) = self::acceptors(1);
     let world = World { listener, server, client, grpc, mesh: unused, frontend };
     let mut dialled = world.dial(Some(&world.client), ALPN_GRPC).await.unwrap();
     assert_eq!(dialled.read(&mut [0]).await.unwrap_or(0), 0, "closed");
@@ -218,11 +219,11 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
         key if key == client_key => Standing::Client,
         _ => Standing::Stranger,
     };
-    let (frontend, accepted) = judging_door(FRONTEND_PLACES, Arc::new(judge));
-    let doors = Doors { frontend: Some(frontend), ..Doors::default() };
+    let (frontend, accepted) = classifying_acceptor(FRONTEND_PLACES, Arc::new(judge));
+    let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let listener = listener.start(Security::Tls(config(&server)), doors, ListenerLimits::default());
-    let (_, [grpc, mesh, _]) = self::doors(1);
+    let listener = listener.start(Security::Tls(config(&server)), acceptors, ListenerLimits::default());
+    let (_, [grpc, mesh, _]) = self::acceptors(1);
     let mut world = World { listener, server, client, grpc, mesh, frontend: accepted };
 
     let stranger = certificate("client");
@@ -253,9 +254,9 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
 /// Clients need no certificate, so they are told apart by address.
 #[tokio::test]
 async fn idle_connections_from_one_address_keep_nobody_out_who_comes_from_another() {
-    let (doors, [mut grpc, ..]) = doors(100);
+    let (acceptors, [mut grpc, ..]) = acceptors(100);
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let listener = listener.start(Security::Plain, doors, ListenerLimits::default());
+    let listener = listener.start(Security::Plain, acceptors, ListenerLimits::default());
     let dial = async |from: &str| {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(from.parse().unwrap()).unwrap();

@@ -29,7 +29,7 @@ pub type Judge = dyn Fn(&CertificateDer<'static>) -> Standing + Send + Sync;
 
 /// Passes on connections of one protocol. Several listeners may share a door; clones are the same door.
 #[derive(Clone)]
-pub struct Door {
+pub struct Acceptor {
     sender: mpsc::Sender<Accepted>,
     places: Arc<Places>,
     judge: Option<Arc<Judge>>,
@@ -37,35 +37,35 @@ pub struct Door {
 
 /// The doors behind one listener. A protocol without a door is not served.
 #[derive(Clone, Debug, Default)]
-pub struct Doors {
+pub struct Acceptors {
     /// gRPC: `AtomicBroadcast` and health.
-    pub grpc: Option<Door>,
+    pub grpc: Option<Acceptor>,
     /// Links of other replicas.
-    pub mesh: Option<Door>,
+    pub mesh: Option<Acceptor>,
     /// Sessions of frontends.
-    pub frontend: Option<Door>,
+    pub frontend: Option<Acceptor>,
 }
 
 /// Makes a door that lets so many connections be open at once, and the end where they come out. So many may also wait to
 /// be taken, so whoever takes them is never what limits the listener. Connections are counted by address.
 #[must_use]
-pub fn door(connections_max: usize) -> (Door, mpsc::Receiver<Accepted>) {
+pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) {
     door_with(PlaceLimits::of(connections_max), None)
 }
 
 /// Makes a door that asks `judge` about the certificate of each visitor before it gives it a place. Connections of those it knows are
 /// counted by key.
 #[must_use]
-pub fn judging_door(limits: PlaceLimits, judge: Arc<Judge>) -> (Door, mpsc::Receiver<Accepted>) {
+pub fn classifying_acceptor(limits: PlaceLimits, judge: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     door_with(limits, Some(judge))
 }
 
-fn door_with(limits: PlaceLimits, judge: Option<Arc<Judge>>) -> (Door, mpsc::Receiver<Accepted>) {
+fn door_with(limits: PlaceLimits, judge: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let (sender, receiver) = mpsc::channel(limits.connections_max.max(1));
-    (Door { sender, places: Places::new(limits), judge }, receiver)
+    (Acceptor { sender, places: Places::new(limits), judge }, receiver)
 }
 
-impl Door {
+impl Acceptor {
     /// A place among the open connections, and what the visitor is.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Standing) {
         let (standing, owner) = match (&self.judge, certificates.first()) {
@@ -87,7 +87,7 @@ impl Door {
     }
 }
 
-impl std::fmt::Debug for Door {
+impl std::fmt::Debug for Acceptor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Door").field("places", &self.places).finish_non_exhaustive()
     }
