@@ -21,6 +21,7 @@ moved! {
     block_reading => block_store::fetch,
     body_search => frontend_client::body_search,
     broadcast => crate::api::broadcast {
+        pub use crate::api::broadcast::BroadcastHandler as BroadcastDesk;
         pub use crate::admission::order::{Order, Submit, SubmitError};
     },
     certainty => frontend_client::finality {
@@ -33,7 +34,9 @@ moved! {
     counters => crate::links::counters {
         pub use frontend_client::misbehaviour::Misbehaviour as Grievance;
     },
-    deliver => crate::api::deliver,
+    deliver => crate::api::deliver {
+        pub use crate::api::deliver::DeliverHandler as DeliverDesk;
+    },
     descriptors => replica_host::net::descriptors,
     directory => replica_host::net::directory,
     disk => replica_host::disk,

@@ -44,7 +44,7 @@ use crate::process::status::Counters;
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
 #[derive(Clone)]
-pub struct BroadcastDesk {
+pub struct BroadcastHandler {
     channels: Channels,
     submit: Arc<dyn Submit>,
     counters: Arc<Counters>,
@@ -68,7 +68,7 @@ impl From<JudgePool> for Lane {
     }
 }
 
-impl BroadcastDesk {
+impl BroadcastHandler {
     /// A desk for envelopes of these channels, which go out by `submit`. Starts the threads that judge them.
     #[must_use]
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
@@ -121,7 +121,7 @@ impl BroadcastDesk {
     /// The same for what came over a connection.
     pub(crate) fn answer_received<R, E>(&self, envelopes: R, repute: Repute) -> Answers<R, E> {
         Answers {
-            desk: self.clone(),
+            handler: self.clone(),
             repute,
             envelopes: Some(envelopes),
             entering: None,
@@ -145,11 +145,11 @@ impl BroadcastDesk {
 
     /// Has an envelope judged as soon as there is room. Until then it is still under way.
     fn judge_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
-        let desk = self.clone();
+        let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let room = desk.lane(bytes.len()).pool.acquire(bytes.len()).await?;
+            let room = handler.lane(bytes.len()).pool.acquire(bytes.len()).await?;
             drop(under_way);
-            Some(desk.judge(room, bytes))
+            Some(handler.judge(room, bytes))
         }))
     }
 
@@ -213,7 +213,7 @@ type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Examined>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
-    desk: BroadcastDesk,
+    handler: BroadcastHandler,
     repute: Repute,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
@@ -238,14 +238,14 @@ where
             let (bytes, under_way) = match self.poll_envelope(cx) {
                 Some(Received::Whole(bytes, under_way)) => (bytes, under_way),
                 Some(Received::TooLong { bytes, bytes_max }) => {
-                    self.judged.push_back(self.desk.refuse_length(bytes, bytes_max));
+                    self.judged.push_back(self.handler.refuse_length(bytes, bytes_max));
                     continue;
                 }
                 None => return,
             };
-            match self.desk.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.judged.push_back(self.desk.judge(room, bytes)),
-                None => self.entering = Some(self.desk.judge_in_turn(bytes, under_way)),
+            match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
+                Some(room) => self.judged.push_back(self.handler.judge(room, bytes)),
+                None => self.entering = Some(self.handler.judge_in_turn(bytes, under_way)),
             }
         }
     }
@@ -285,7 +285,7 @@ where
             match verdict {
                 Ok(admitted) => {
                     self.repute.on_accepted();
-                    let (began, submitted) = (Instant::now(), self.desk.submit(admitted));
+                    let (began, submitted) = (Instant::now(), self.handler.submit(admitted));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());
@@ -323,7 +323,7 @@ where
                 (refusal.status, bounded(&refusal.info).into_owned())
             }
         };
-        self.desk.counters.on_broadcast_answered(status);
+        self.handler.counters.on_broadcast_answered(status);
         handling.with.on_broadcast_answered(handling.header_type, status, handling.times);
         if status == Status::Success {
             return Bytes::from_static(SUCCESS);

@@ -42,14 +42,14 @@ use crate::process::status::Counters;
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]
-pub struct DeliverDesk {
+pub struct DeliverHandler {
     channels: Channels,
     counters: Arc<Counters>,
     pool: JudgePool,
     timing: Timing,
 }
 
-impl DeliverDesk {
+impl DeliverHandler {
     /// A desk for the blocks of these channels. Who may read them is judged by the threads of `pool`.
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: JudgePool) -> Self {
         Self { channels, counters, pool, timing: Timing::default() }
@@ -98,7 +98,7 @@ impl DeliverDesk {
     {
         self.counters.on_deliver_opened();
         let session = Session {
-            desk: self.clone(),
+            handler: self.clone(),
             client,
             repute,
             portions,
@@ -141,7 +141,7 @@ pub(crate) enum Portions {
 
 /// The state of one stream.
 struct Session<R> {
-    desk: DeliverDesk,
+    handler: DeliverHandler,
     client: ClientConnection,
     repute: Repute,
     portions: Portions,
@@ -176,7 +176,7 @@ impl<R> Session<R> {
                 self.in_flight.settle().await;
                 match range.next(self.portions).await {
                     Ok(block) => {
-                        self.desk.counters.on_block_sent();
+                        self.handler.counters.on_block_sent();
                         match block {
                             Block::Whole(message, stored) => return Some(Ok(self.in_flight.track(message, stored))),
                             Block::InPieces(pieces) => self.block = Some(pieces),
@@ -187,7 +187,7 @@ impl<R> Session<R> {
                 continue;
             }
             match self.requests.as_mut()?.next().await {
-                Some(Ok(request)) => match self.desk.begin(request.into(), &self.client).await {
+                Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
                     Ok(range) => {
                         self.repute.on_accepted();
                         self.range = Some(range);
@@ -229,7 +229,7 @@ impl<R> Session<R> {
 
 impl<R> Drop for Session<R> {
     fn drop(&mut self) {
-        self.desk.counters.on_deliver_closed();
+        self.handler.counters.on_deliver_closed();
     }
 }
 

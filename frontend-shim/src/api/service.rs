@@ -41,8 +41,8 @@ pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
 use crate::admission::order::Submit;
-use crate::api::broadcast::BroadcastDesk;
-use crate::api::deliver::{ClientConnection, DeliverDesk, Portions};
+use crate::api::broadcast::BroadcastHandler;
+use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
 use crate::channels::Channels;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
@@ -53,8 +53,8 @@ use crate::process::status::Counters;
 #[derive(Clone)]
 pub struct Service {
     channels: Channels,
-    broadcast: BroadcastDesk,
-    deliver: DeliverDesk,
+    broadcast: BroadcastHandler,
+    deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
     /// For messages that are under way.
@@ -96,9 +96,9 @@ impl Service {
         counters: Arc<Counters>,
         limits: ServiceLimits,
     ) -> Self {
-        let broadcast = BroadcastDesk::new(channels.clone(), submit, Arc::clone(&counters));
+        let broadcast = BroadcastHandler::new(channels.clone(), submit, Arc::clone(&counters));
         Self {
-            deliver: DeliverDesk::new(channels.clone(), Arc::clone(&counters), broadcast.pool().clone()),
+            deliver: DeliverHandler::new(channels.clone(), Arc::clone(&counters), broadcast.pool().clone()),
             channels,
             broadcast,
             counters,

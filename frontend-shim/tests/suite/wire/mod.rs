@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fabric_channel::{Certificate, ChannelConfig};
 use fabric_proto::common::{Block, Status};
 use frontend_shim::admission::Signer;
-use frontend_shim::api::broadcast::BroadcastDesk;
+use frontend_shim::api::broadcast::BroadcastHandler;
 use frontend_shim::api::client::broadcast_response;
 use frontend_shim::channels::{ChannelState, Channels};
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
@@ -117,7 +117,7 @@ impl Tally {
 
 /// The channels of one net with their genesis blocks, and what goes in by Broadcast.
 pub struct Net {
-    pub desk: BroadcastDesk,
+    pub handler: BroadcastHandler,
     pub channels: Channels,
     _dir: TempDir,
 }
@@ -132,13 +132,13 @@ impl Net {
             ledger.append(0, genesis).unwrap();
             channels.add(config, Arc::new(ledger)).unwrap().enter_state(ChannelState::Open);
         }
-        let desk = BroadcastDesk::new(channels.clone(), Sequencer::new(channels.clone()), Arc::default());
-        Self { desk: desk.signing_with(signer()), channels, _dir: dir }
+        let handler = BroadcastHandler::new(channels.clone(), Sequencer::new(channels.clone()), Arc::default());
+        Self { handler: handler.signing_with(signer()), channels, _dir: dir }
     }
 
     pub async fn answers(&self, envelopes: Vec<Bytes>) -> Vec<(Status, String)> {
         let envelopes = futures::stream::iter(envelopes.into_iter().map(Ok::<_, Infallible>));
-        let answers = self.desk.answer(envelopes).map(|answer| {
+        let answers = self.handler.answer(envelopes).map(|answer| {
             let Ok(answer) = answer;
             let answer = broadcast_response(answer).unwrap();
             (Status::try_from(answer.status).unwrap(), answer.info)
