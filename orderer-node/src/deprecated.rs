@@ -26,6 +26,7 @@ frontend_shim::moved! {
     },
     left_over => crate::execution::resubmission,
     listener => replica_host::net::listener {
+        pub use replica_host::net::listener::Priority as Standing;
         pub use replica_host::net::listener::Acceptor as Door;
         pub use replica_host::net::listener::Acceptors as Doors;
         pub use replica_host::net::listener::acceptor as door;
@@ -41,7 +42,9 @@ frontend_shim::moved! {
     own_votes => replica_host::replica::own_votes,
     participation => crate::channels::participation,
     registrar => crate::channels::registrar,
-    replica_task => replica_host::replica::task,
+    replica_task => replica_host::replica::task {
+        pub use replica_host::replica::task::ReplicaStatus as ReplicaStanding;
+    },
     room => crate::operations::disk_space,
     signer => crate::execution::signer,
     status => crate::operations::status,

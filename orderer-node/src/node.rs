@@ -22,7 +22,7 @@ use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{
     Accepted, Acceptor, Acceptors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits,
-    MESH_CONNECTIONS_MAX, Security, Standing, acceptor, classifying_acceptor,
+    MESH_CONNECTIONS_MAX, Priority, Security, acceptor, classifying_acceptor,
 };
 use replica_host::stages::{self, Stage};
 use replica_host::tls::identity::TlsIdentity;
@@ -327,12 +327,12 @@ async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Regi
         let Some(certificate) = certificates.into_iter().next() else { continue };
         let registrar = registrar.clone();
         let hosts = move |group| {
-            if standing != Standing::Stranger {
+            if standing != Priority::Stranger {
                 registrar.hosting().ask_for(group);
             }
             registrar.hosting().session_hosts()
         };
-        let pace = Arc::clone(if standing == Standing::Stranger { &of_strangers } else { &of_others });
+        let pace = Arc::clone(if standing == Priority::Stranger { &of_strangers } else { &of_others });
         tokio::spawn(async move {
             let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
             match Stage::SessionSocket.follow(session).await {

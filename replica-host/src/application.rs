@@ -8,7 +8,7 @@ use mod_smart::{Answer, Decision, Digest, Event, Request, RequestId, Sealed, Ten
 use tokio::time::Instant;
 
 use crate::fault::HostFault;
-use crate::replica::task::ReplicaStanding;
+use crate::replica::task::ReplicaStatus;
 
 /// A deterministic state machine behind the total order.
 ///
@@ -68,7 +68,7 @@ pub trait Application: Send + 'static {
     }
 
     /// Follows a local instruction, and returns a body to order for it, if any.
-    fn on_control(&mut self, _control: Self::Control, _replica: &ReplicaStanding) -> Option<Bytes> {
+    fn on_control(&mut self, _control: Self::Control, _replica: &ReplicaStatus) -> Option<Bytes> {
         None
     }
 }

@@ -45,7 +45,7 @@ use self::own_votes::{Forgetfulness, Memory};
 use self::progress::Progress;
 use self::recovery::{Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
-use self::task::{Inbox, Outbox, ReplicaStanding};
+use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
 use crate::checkpoint::CheckpointStore;
@@ -97,7 +97,7 @@ pub struct ReplicaHandle<C> {
     /// Leads to [`Application::on_control`].
     pub control: mpsc::Sender<C>,
     /// Regency, leader and progress.
-    pub status: watch::Receiver<ReplicaStanding>,
+    pub status: watch::Receiver<ReplicaStatus>,
     /// What other members did that no correct one does.
     pub misbehaviour: Arc<MisbehaviourCounts>,
     /// How late the votes of the others are.

@@ -8,7 +8,7 @@ use fabric_proto::ChannelId;
 use futures::future::BoxFuture;
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
 use replica_host::mesh::MeshHandle;
-use replica_host::replica::task::ReplicaStanding;
+use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -123,7 +123,7 @@ impl replica_host::Application for OrderingService {
         cuts.chain(openings).map(|command| command::encode(&[command])).collect()
     }
 
-    fn on_control(&mut self, control: Control, replica: &ReplicaStanding) -> Option<Bytes> {
+    fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {
         // The caller may have gone; its instruction is followed all the same.
         match control {
             Control::Join { id, channel, done } => {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use replica_host::net::listener::Standing;
+use replica_host::net::listener::Priority;
 use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 
@@ -14,14 +14,14 @@ use crate::sessions::SessionHost;
 
 /// What the owner of this certificate is to these groups.
 #[must_use]
-pub fn standing(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Standing {
-    let Ok(key) = Spki::of_certificate(certificate) else { return Standing::Stranger };
+pub fn standing(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
+    let Ok(key) = Spki::of_certificate(certificate) else { return Priority::Stranger };
     if hosts.iter().any(|host| host.keyring.is_member(&key) || is_consenter(host, &key)) {
-        Standing::Member
+        Priority::Member
     } else if hosts.iter().any(|host| host.keyring.admits(certificate)) {
-        Standing::Client
+        Priority::Client
     } else {
-        Standing::Stranger
+        Priority::Stranger
     }
 }
 

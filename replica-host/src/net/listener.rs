@@ -33,7 +33,7 @@ pub use self::acceptor::{
     MESH_CONNECTIONS_MAX, acceptor, classifying_acceptor,
 };
 use self::handshakes::Handshakes;
-pub use self::places::{PlaceLimits, Standing};
+pub use self::places::{PlaceLimits, Priority};
 pub use self::socket::Socket;
 use crate::log::pace::LogPace;
 use crate::net::descriptors;

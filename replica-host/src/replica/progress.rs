@@ -8,12 +8,12 @@ use mod_smart::InstanceId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::replica::task::ReplicaStanding;
+use crate::replica::task::ReplicaStatus;
 
 /// When to ask for a decision for its own sake.
 #[derive(Debug)]
 pub struct Progress {
-    standing: watch::Receiver<ReplicaStanding>,
+    standing: watch::Receiver<ReplicaStatus>,
     /// How far the replica was when it last asked.
     asked_at: Option<InstanceId>,
     due: Instant,
@@ -22,11 +22,11 @@ pub struct Progress {
 impl Progress {
     /// Looks at this replica.
     #[must_use]
-    pub fn new(standing: watch::Receiver<ReplicaStanding>) -> Self {
+    pub fn new(standing: watch::Receiver<ReplicaStatus>) -> Self {
         Self { standing, asked_at: None, due: Instant::now() + LOOKED_AFTER }
     }
 
-    pub(super) fn status(&self) -> ReplicaStanding {
+    pub(super) fn status(&self) -> ReplicaStatus {
         *self.standing.borrow()
     }
 
@@ -42,7 +42,7 @@ impl Progress {
         if now < self.due {
             return false;
         }
-        let ReplicaStanding { is_silent, delivered, .. } = *self.standing.borrow();
+        let ReplicaStatus { is_silent, delivered, .. } = *self.standing.borrow();
         let is_waiting = is_silent && delivered.0 > 0;
         self.due = now + if is_waiting { ASKED_AFTER } else { LOOKED_AFTER };
         is_waiting && self.asked_at.replace(delivered) != Some(delivered)
@@ -60,7 +60,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_decision_is_asked_for_once_and_only_by_a_replica_that_waits_in_a_group_that_has_begun() {
-        let (sender, standing) = watch::channel(ReplicaStanding::default());
+        let (sender, standing) = watch::channel(ReplicaStatus::default());
         let mut progress = Progress::new(standing);
         let mut look = |is_silent, delivered| {
             sender.send_modify(|standing| {

@@ -20,7 +20,7 @@ use crate::replica::own_votes::Memory;
 
 /// Where a replica stands, for status displays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReplicaStanding {
+pub struct ReplicaStatus {
     /// The regency it is in.
     pub regency: Regency,
     /// Has that regency begun here?
@@ -119,7 +119,7 @@ pub async fn run<F: From<HostFault>>(
     clock: Clock,
     mut inbox: Inbox,
     mut outbox: Outbox<F>,
-    standing: watch::Sender<ReplicaStanding>,
+    standing: watch::Sender<ReplicaStatus>,
 ) {
     let mut actions = Vec::new();
     let mut begun = Begun::now(&replica);
@@ -175,7 +175,7 @@ pub async fn run<F: From<HostFault>>(
         begun.follow(&replica);
         standing.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
-            let current = ReplicaStanding {
+            let current = ReplicaStatus {
                 changed: begun.changed,
                 changes: begun.changes,
                 progressed: begun.progressed,
@@ -255,9 +255,9 @@ impl Begun {
 
 /// Where this replica stands.
 #[must_use]
-pub fn stand(replica: &Replica) -> ReplicaStanding {
+pub fn stand(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();
-    ReplicaStanding {
+    ReplicaStatus {
         regency: replica.regency(),
         is_synced: replica.is_synced(),
         changed: None,
@@ -329,7 +329,7 @@ mod tests {
             events.send(Event::Connected(ReplicaId(2))).await.unwrap();
         }
         drop(events);
-        let ((batches, mut done), (standing, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStanding::default()));
+        let ((batches, mut done), (standing, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
         let memory = Memory {
             votes: OwnVotes::new(ReplicaId(1)),
             retreat: Retreat::new(ReplicaId(1), view.clone()),

@@ -7,7 +7,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
 use super::Socket;
-use super::places::{Entrance, Owner, PlaceLimits, Places, Standing, Visitor};
+use super::places::{Entrance, Owner, PlaceLimits, Places, Priority, Visitor};
 use crate::tls::Spki;
 
 /// A connection that came through a door.
@@ -21,11 +21,11 @@ pub struct Accepted {
     /// nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
     /// What the door took the peer for when it gave it a place.
-    pub standing: Standing,
+    pub standing: Priority,
 }
 
 /// Says what the owner of a certificate is to this node.
-pub type Judge = dyn Fn(&CertificateDer<'static>) -> Standing + Send + Sync;
+pub type Judge = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
 
 /// Passes on connections of one protocol. Several listeners may share a door; clones are the same door.
 #[derive(Clone)]
@@ -67,12 +67,12 @@ fn door_with(limits: PlaceLimits, judge: Option<Arc<Judge>>) -> (Acceptor, mpsc:
 
 impl Acceptor {
     /// A place among the open connections, and what the visitor is.
-    pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Standing) {
+    pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
         let (standing, owner) = match (&self.judge, certificates.first()) {
-            (None, _) => (Standing::Client, None),
-            (Some(_), None) => (Standing::Stranger, None),
+            (None, _) => (Priority::Client, None),
+            (Some(_), None) => (Priority::Stranger, None),
             (Some(judge), Some(certificate)) => match judge(certificate) {
-                Standing::Stranger => (Standing::Stranger, None),
+                Priority::Stranger => (Priority::Stranger, None),
                 known => (known, Spki::of_certificate(certificate).ok()),
             },
         };

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::server::TlsStream;
 
 use super::acceptor::{Accepted, Acceptor};
-use super::places::{Entrance, Owner, Place, Standing};
+use super::places::{Entrance, Owner, Place, Priority};
 use super::{Shared, Socket, count, prepare};
 use crate::tls::{self, Protocol, TlsError};
 
@@ -124,7 +124,7 @@ fn enter(
     peer: SocketAddr,
     certificates: &[CertificateDer<'static>],
     shared: &Shared,
-) -> Option<(Place, Standing)> {
+) -> Option<(Place, Priority)> {
     let (entrance, standing) = acceptor.enter(peer, certificates);
     match entrance {
         Entrance::Free(place) => Some((place, standing)),

@@ -18,7 +18,7 @@ use crate::tls::Spki;
 
 /// What a visitor is to this node, by the key that it has proved to own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum Priority {
     /// Nobody it knows.
     Stranger,
     /// Somebody who is served here.
@@ -30,7 +30,7 @@ pub enum Standing {
 /// A visitor, as far as its connections are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Visitor {
-    pub(super) standing: Standing,
+    pub(super) standing: Priority,
     pub(super) owner: Owner,
 }
 
@@ -135,25 +135,25 @@ impl Places {
     fn who_leaves(&self, taken: &BTreeMap<Visitor, Vec<Arc<Presence>>>, visitor: &Visitor) -> Leaver {
         let own = taken.get(visitor).map_or(0, Vec::len);
         let own_max = match visitor.standing {
-            Standing::Stranger => self.limits.strangers_max,
-            Standing::Client => self.limits.per_client_max,
-            Standing::Member => self.limits.per_member_max,
+            Priority::Stranger => self.limits.strangers_max,
+            Priority::Client => self.limits.per_client_max,
+            Priority::Member => self.limits.per_member_max,
         };
         if own > 0 && own >= own_max {
             return Leaver::Of(visitor.clone());
         }
-        let strangers = taken.iter().filter(|(other, _)| other.standing == Standing::Stranger);
+        let strangers = taken.iter().filter(|(other, _)| other.standing == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
         let lacks_room = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
-        let is_one_too_many = visitor.standing == Standing::Stranger && strangers >= self.limits.strangers_max;
+        let is_one_too_many = visitor.standing == Priority::Stranger && strangers >= self.limits.strangers_max;
         if !lacks_room && !is_one_too_many {
             return Leaver::Nobody;
         }
         let Some(lowest) = taken.keys().next().map(|other| other.standing) else { return Leaver::NobodyCan };
         // Members may lie, too: beyond the places that they need they are clients like others.
-        if lowest.min(visitor.standing) > Standing::Stranger
+        if lowest.min(visitor.standing) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
-            && busiest.standing == Standing::Member
+            && busiest.standing == Priority::Member
             && places.len() > PREFERRED_PLACES_MAX
         {
             return Leaver::Of(if places.len() >= own + 2 { busiest } else { visitor }.clone());
@@ -274,7 +274,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 mod tests {
     use super::*;
 
-    fn visitor(standing: Standing, number: u8) -> Visitor {
+    fn visitor(standing: Priority, number: u8) -> Visitor {
         let key = Spki::from_der(vec![number].into());
         Visitor { standing, owner: Owner::Key(key) }
     }
@@ -283,7 +283,7 @@ mod tests {
         PlaceLimits { connections_max: 4, strangers_max: 2, per_client_max: 3, per_member_max: 3, idle_after }
     }
 
-    fn enter(places: &Arc<Places>, standing: Standing, number: u8) -> Option<Place> {
+    fn enter(places: &Arc<Places>, standing: Priority, number: u8) -> Option<Place> {
         match places.enter(visitor(standing, number)) {
             Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
             Entrance::Full => None,
@@ -297,23 +297,23 @@ mod tests {
     #[test]
     fn members_come_in_however_many_clients_are_here_and_clients_however_many_strangers() {
         let places = Places::new(limits(Duration::MAX));
-        let strangers: Vec<_> = (0..5).map(|number| enter(&places, Standing::Stranger, number)).collect();
+        let strangers: Vec<_> = (0..5).map(|number| enter(&places, Priority::Stranger, number)).collect();
         assert_eq!(strangers.iter().flatten().filter(|place| stays(place)).count(), 2, "few places are for them");
-        let clients: Vec<_> = (0..4).map(|number| enter(&places, Standing::Client, number).unwrap()).collect();
+        let clients: Vec<_> = (0..4).map(|number| enter(&places, Priority::Client, number).unwrap()).collect();
         assert!(clients.iter().all(stays) && !strangers.iter().flatten().any(stays));
-        assert!(enter(&places, Standing::Stranger, 9).is_none() && enter(&places, Standing::Client, 9).is_none());
-        let members: Vec<_> = (0..4).map(|number| enter(&places, Standing::Member, number).unwrap()).collect();
+        assert!(enter(&places, Priority::Stranger, 9).is_none() && enter(&places, Priority::Client, 9).is_none());
+        let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert!(matches!(places.enter(visitor(Standing::Stranger, 0)), Entrance::Free(_)));
+        assert!(matches!(places.enter(visitor(Priority::Stranger, 0)), Entrance::Free(_)));
     }
 
     #[test]
     fn members_that_take_all_they_may_keep_no_frontend_out() {
         let places = Places::new(crate::net::listener::FRONTEND_PLACES);
-        let crowd = || Vec::from_iter((0..1_100).map(|at| enter(&places, Standing::Member, (at % 5) as u8)));
+        let crowd = || Vec::from_iter((0..1_100).map(|at| enter(&places, Priority::Member, (at % 5) as u8)));
         let _before = crowd();
-        let frontend = enter(&places, Standing::Client, 9).unwrap();
+        let frontend = enter(&places, Priority::Client, 9).unwrap();
         let _after = crowd();
         assert!(stays(&frontend));
     }
@@ -321,24 +321,24 @@ mod tests {
     #[test]
     fn whoever_has_most_gives_one_up_and_the_newest_of_a_client_wins() {
         let places = Places::new(limits(Duration::MAX));
-        let greedy: Vec<_> = (0..10).map(|_| enter(&places, Standing::Client, 0).unwrap()).collect();
+        let greedy: Vec<_> = (0..10).map(|_| enter(&places, Priority::Client, 0).unwrap()).collect();
         assert_eq!(greedy.iter().map(stays).collect::<Vec<_>>(), [[false; 7].as_slice(), &[true; 3]].concat());
-        let others = [1, 2].map(|number| enter(&places, Standing::Client, number).unwrap());
+        let others = [1, 2].map(|number| enter(&places, Priority::Client, number).unwrap());
         assert!(others.iter().all(stays));
         assert_eq!(greedy.iter().filter(|place| stays(place)).count(), 2);
-        assert!(enter(&places, Standing::Client, 0).is_none(), "it takes nothing from those who have less");
+        assert!(enter(&places, Priority::Client, 0).is_none(), "it takes nothing from those who have less");
     }
 
     #[test]
     fn among_equals_the_place_that_was_idle_for_longest_goes_to_the_newcomer() {
         let places = Places::new(limits(Duration::from_millis(40)));
-        let early: Vec<_> = (0..4).map(|number| enter(&places, Standing::Client, number).unwrap()).collect();
-        assert!(enter(&places, Standing::Client, 9).is_none(), "they have only just come");
+        let early: Vec<_> = (0..4).map(|number| enter(&places, Priority::Client, number).unwrap()).collect();
+        assert!(enter(&places, Priority::Client, 9).is_none(), "they have only just come");
         std::thread::sleep(Duration::from_millis(60));
         for place in [&early[0], &early[1], &early[3]] {
             place.presence.hear();
         }
-        let newcomer = enter(&places, Standing::Client, 9).unwrap();
+        let newcomer = enter(&places, Priority::Client, 9).unwrap();
         assert!(stays(&newcomer));
         assert_eq!(early.iter().map(stays).collect::<Vec<_>>(), [true, true, false, true]);
     }

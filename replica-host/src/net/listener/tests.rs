@@ -215,9 +215,9 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
     let [server, member, client] = ["server", "member", "client"].map(certificate);
     let (member_key, client_key) = (member.spki().unwrap(), client.spki().unwrap());
     let judge = move |certificate: &CertificateDer<'static>| match Spki::of_certificate(certificate).unwrap() {
-        key if key == member_key => Standing::Member,
-        key if key == client_key => Standing::Client,
-        _ => Standing::Stranger,
+        key if key == member_key => Priority::Member,
+        key if key == client_key => Priority::Client,
+        _ => Priority::Stranger,
     };
     let (frontend, accepted) = classifying_acceptor(FRONTEND_PLACES, Arc::new(judge));
     let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
@@ -236,7 +236,7 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
         let connection = world.dial(Some(identity), ALPN_FRONTEND).await.unwrap();
         let accepted = loop {
             let accepted = next(&mut world.frontend).await;
-            if accepted.standing > Standing::Stranger {
+            if accepted.standing > Priority::Stranger {
                 break accepted;
             }
             strangers.push(accepted);
