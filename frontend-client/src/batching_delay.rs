@@ -11,11 +11,11 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::{BUNDLE_FOLLOWED_WITHIN, BUNDLE_WAIT_MAX, BUNDLES_APART};
+use crate::limits::{BATCH_FOLLOWED_WITHIN, BATCH_WAIT_MAX, BATCHES_APART};
 
 /// What is known about acknowledgements, and when a bundle left last.
 #[derive(Debug, Default)]
-pub(crate) struct BundlePace {
+pub(crate) struct BatchingDelay {
     /// How long they take lately.
     usual: Duration,
     /// The fastest of the period before and of this one.
@@ -24,7 +24,7 @@ pub(crate) struct BundlePace {
     sent_at: Option<Instant>,
 }
 
-impl BundlePace {
+impl BatchingDelay {
     /// A bundle has left.
     pub(crate) fn on_sent(&mut self, now: Instant) {
         self.sent_at = Some(now);
@@ -43,9 +43,9 @@ impl BundlePace {
     /// Until when a bundle that is not full waits, whose first envelope came at `first`; none if it does not.
     pub(crate) fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
         let (fastest, sent_at) = (self.fastest.iter().flatten().min()?, self.sent_at?);
-        let is_alone = first >= sent_at + BUNDLE_FOLLOWED_WITHIN;
-        let least = if is_alone { Duration::ZERO } else { BUNDLES_APART };
-        let wait = (self.usual.saturating_sub(*fastest) / 2).clamp(least, BUNDLE_WAIT_MAX);
+        let is_alone = first >= sent_at + BATCH_FOLLOWED_WITHIN;
+        let least = if is_alone { Duration::ZERO } else { BATCHES_APART };
+        let wait = (self.usual.saturating_sub(*fastest) / 2).clamp(least, BATCH_WAIT_MAX);
         Some(sent_at + wait).filter(|until| wait >= WAIT_MIN && *until > now)
     }
 }
@@ -67,7 +67,7 @@ mod tests {
 
     /// What a bundle of somebody who is alone waits after so many acknowledgements of each of these kinds.
     fn wait_after(acknowledgements: &[(u32, Duration)]) -> Duration {
-        let (mut pace, mut now) = (BundlePace::default(), Instant::now());
+        let (mut pace, mut now) = (BatchingDelay::default(), Instant::now());
         for &(count, took) in acknowledgements {
             for _ in 0..count {
                 now += MS;
@@ -75,7 +75,7 @@ mod tests {
             }
         }
         pace.on_sent(now);
-        pace.waits_until(now + BUNDLE_FOLLOWED_WITHIN, now).map_or(Duration::ZERO, |until| until - now)
+        pace.waits_until(now + BATCH_FOLLOWED_WITHIN, now).map_or(Duration::ZERO, |until| until - now)
     }
 
     #[test]
@@ -90,7 +90,7 @@ mod tests {
     fn half_of_the_delay_is_waited_for_up_to_a_bound() {
         let wait = wait_after(&[(1, 2 * MS), (200, 12 * MS)]);
         assert!((4 * MS..=5 * MS).contains(&wait), "{wait:?}");
-        assert_eq!(wait_after(&[(1, 2 * MS), (200, 1000 * MS)]), BUNDLE_WAIT_MAX);
+        assert_eq!(wait_after(&[(1, 2 * MS), (200, 1000 * MS)]), BATCH_WAIT_MAX);
     }
 
     #[test]
@@ -102,23 +102,23 @@ mod tests {
 
     #[test]
     fn the_wait_is_over_when_it_is_over() {
-        let mut pace = BundlePace::default();
+        let mut pace = BatchingDelay::default();
         let now = Instant::now();
         pace.on_held(MS, now);
         (0..100).for_each(|_| pace.on_held(21 * MS, now));
         pace.on_sent(now);
-        assert!(pace.waits_until(now, now).is_some() && pace.waits_until(now, now + BUNDLE_WAIT_MAX).is_none());
+        assert!(pace.waits_until(now, now).is_some() && pace.waits_until(now, now + BATCH_WAIT_MAX).is_none());
     }
 
     #[test]
     fn who_comes_right_behind_a_bundle_waits_for_company_and_who_is_alone_does_not() {
-        let (mut pace, now) = (BundlePace::default(), Instant::now());
+        let (mut pace, now) = (BatchingDelay::default(), Instant::now());
         pace.on_held(MS, now);
         assert_eq!(pace.waits_until(now, now), None, "nothing has left yet");
         pace.on_sent(now);
-        assert_eq!(pace.waits_until(now + MS, now + MS), Some(now + BUNDLES_APART));
-        assert_eq!(pace.waits_until(now + MS, now + BUNDLES_APART), None, "it has waited");
-        let later = now + BUNDLE_FOLLOWED_WITHIN;
+        assert_eq!(pace.waits_until(now + MS, now + MS), Some(now + BATCHES_APART));
+        assert_eq!(pace.waits_until(now + MS, now + BATCHES_APART), None, "it has waited");
+        let later = now + BATCH_FOLLOWED_WITHIN;
         assert_eq!(pace.waits_until(later, later), None);
     }
 }

@@ -20,7 +20,7 @@ use mod_smart::{
     Voters,
 };
 
-use crate::batching_delay::BundlePace;
+use crate::batching_delay::BatchingDelay;
 use crate::limits::{
     REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX, SETTLED_BYTES_MAX,
     SETTLED_KEPT,
@@ -50,7 +50,7 @@ pub struct InFlight<W, K, L> {
     /// The lowest session that each node has last said to be open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
-    pace: BundlePace,
+    pace: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
 
@@ -125,7 +125,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             stale: Voters::NONE,
             lowest_open,
             resend_due: None,
-            pace: BundlePace::default(),
+            pace: BatchingDelay::default(),
             counters,
         }
     }

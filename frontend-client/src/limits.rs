@@ -9,20 +9,20 @@ pub const SUBMITTED_BYTES_MAX: usize = 64 << 20;
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 512;
 
 /// Most envelopes in one request.
-pub const BUNDLE_ENVELOPES_MAX: usize = 500;
+pub const BATCH_ENVELOPES_MAX: usize = 500;
 
 /// Most bytes of envelopes in one request, unless a single one is larger.
-pub const BUNDLE_BYTES_MAX: usize = 1 << 20;
+pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Longest time that a bundle waits for more envelopes while the nodes are slow to acknowledge.
-pub const BUNDLE_WAIT_MAX: Duration = Duration::from_millis(20);
+pub const BATCH_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// An envelope that comes within this time of a bundle is not the answer of a client to an acknowledgement: that takes longer, because nodes let
 /// bodies wait as long for company before they sync them.
-pub const BUNDLE_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
+pub const BATCH_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
 
 /// From one bundle to the next while envelopes come so closely.
-pub const BUNDLES_APART: Duration = Duration::from_millis(6);
+pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
 /// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is bundled, so the
 /// bundles grow with the load and an idle frontend adds no delay.

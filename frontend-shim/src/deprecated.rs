@@ -62,7 +62,13 @@ moved! {
     library_pace => replica_host::log::library_pace,
     local_msp => crate::identity::local_msp,
     node_handle => crate::links::node_handle,
-    node_limits => frontend_client::limits,
+    node_limits => frontend_client::limits {
+        pub use frontend_client::limits::BATCH_BYTES_MAX as BUNDLE_BYTES_MAX;
+        pub use frontend_client::limits::BATCH_ENVELOPES_MAX as BUNDLE_ENVELOPES_MAX;
+        pub use frontend_client::limits::BATCH_FOLLOWED_WITHIN as BUNDLE_FOLLOWED_WITHIN;
+        pub use frontend_client::limits::BATCH_WAIT_MAX as BUNDLE_WAIT_MAX;
+        pub use frontend_client::limits::BATCHES_APART as BUNDLES_APART;
+    },
     outbox => replica_host::net::outbox,
     printable => replica_host::log::printable,
     pushed_blocks => frontend_client::pushed_blocks,

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::admission::pool::JudgePool;
 
 /// What waits for the threads of a pool. Clones share it. It is as long as the room in the pool lets it become.
-pub(crate) struct GatheredWork<I, O> {
+pub(crate) struct BatchQueue<I, O> {
     pool: JudgePool,
     waiting: Arc<Mutex<Waiting<I, O>>>,
 }
@@ -30,7 +30,7 @@ struct Piece<I, O> {
     done: oneshot::Sender<O>,
 }
 
-impl<I: Clone + Send + 'static, O: Send + 'static> GatheredWork<I, O> {
+impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     /// Nothing waits yet.
     pub(crate) fn new(pool: JudgePool) -> Self {
         Self { pool, waiting: Arc::new(Mutex::new(Waiting { pieces: VecDeque::new(), jobs: 0 })) }
@@ -126,7 +126,7 @@ fn unless_it_panics<T>(work: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(work)).inspect_err(|_| tracing::error!("a job panicked")).ok()
 }
 
-impl<I, O> Clone for GatheredWork<I, O> {
+impl<I, O> Clone for BatchQueue<I, O> {
     fn clone(&self) -> Self {
         Self { pool: self.pool.clone(), waiting: self.waiting.clone() }
     }
@@ -147,7 +147,7 @@ mod tests {
     #[tokio::test]
     async fn every_piece_is_done_and_a_panic_costs_only_the_piece_that_it_is_over() {
         let pool = JudgePool::start();
-        let gathered = GatheredWork::new(pool.clone());
+        let gathered = BatchQueue::new(pool.clone());
         let most = Arc::new(AtomicUsize::new(0));
         let mut results = Vec::new();
         for number in 0..1000 {

@@ -31,7 +31,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::admission::authentication::{Authentication, Clock, Timing};
-use crate::admission::batch_queue::GatheredWork;
+use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::JudgePool;
 use crate::admission::update_tracker::UpdateTracker;
@@ -59,12 +59,12 @@ pub struct BroadcastHandler {
 #[derive(Clone)]
 struct Lane {
     pool: JudgePool,
-    judging: GatheredWork<Bytes, Judged>,
+    judging: BatchQueue<Bytes, Judged>,
 }
 
 impl From<JudgePool> for Lane {
     fn from(pool: JudgePool) -> Self {
-        Self { judging: GatheredWork::new(pool.clone()), pool }
+        Self { judging: BatchQueue::new(pool.clone()), pool }
     }
 }
 

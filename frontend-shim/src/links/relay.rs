@@ -17,7 +17,7 @@ use blockcutter::BundleBuilder;
 use fabric_proto::ChannelId;
 use frontend_client::in_flight::{Answered, InFlight, Origin, RequestCounters};
 use frontend_client::limits::{
-    ANSWERS_WAITING_MAX, BUNDLE_BYTES_MAX, BUNDLE_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMIT_TIMEOUT,
+    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMIT_TIMEOUT,
     SUBMITTED_BYTES_MAX,
 };
 use frontend_client::message::RequestAnswer;
@@ -255,7 +255,7 @@ impl RelayTask {
         while self.table.has_room()
             && let Some(first) = self.queue.front().map(|first| first.since)
         {
-            let is_full = self.queue.len() >= BUNDLE_ENVELOPES_MAX || self.queued_bytes >= BUNDLE_BYTES_MAX;
+            let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
             if !is_full && let Some(until) = self.table.waits_until(first, now) {
                 self.gathers_until = Some(until);
                 return;
@@ -284,8 +284,8 @@ impl RelayTask {
 /// The first always does: what was admitted is within the bounds of a request's body.
 fn fits(bundle: &BundleBuilder, next: &Waiting) -> bool {
     bundle.is_empty()
-        || (bundle.len() < BUNDLE_ENVELOPES_MAX
-            && bundle.bytes() + next.order.envelope().len() <= BUNDLE_BYTES_MAX
+        || (bundle.len() < BATCH_ENVELOPES_MAX
+            && bundle.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
             && has_room_for(bundle, &next.channel, &next.order))
 }
 
@@ -311,7 +311,7 @@ async fn sleep_until(deadline: Option<Instant>) {
 }
 
 /// Envelopes, or answers, taken from their queue in one turn.
-const TAKEN_AT_ONCE: usize = 4 * BUNDLE_ENVELOPES_MAX;
+const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -114,4 +114,4 @@ impl Keyring for OurFrontend {
 }
 
 // A full batch of envelopes must count as small work.
-const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BUNDLE_BYTES_MAX);
+const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BATCH_BYTES_MAX);
