@@ -24,7 +24,10 @@ frontend_shim::moved! {
     judge => crate::execution::validator {
         pub use replica_host::replica::waiting_room::WaitingRoom;
     },
-    left_over => crate::execution::resubmission,
+    left_over => crate::execution::resubmission {
+        pub use crate::execution::resubmission::Resubmissions as LeftOvers;
+        pub use crate::execution::resubmission::ResubmissionQueue as LeftOverQueue;
+    },
     listener => replica_host::net::listener {
         pub use replica_host::net::listener::Priority as Standing;
         pub use replica_host::net::listener::Acceptor as Door;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::channels::catch_up::BlockCatchUp;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
-use crate::execution::resubmission::LeftOvers;
+use crate::execution::resubmission::Resubmissions;
 use crate::execution::signer::SigningJob;
 use crate::execution::tentative::Permissions;
 use crate::execution::validator::InForce;
@@ -36,7 +36,7 @@ pub struct Application {
     timers: CutTimers,
     clock: Clock,
     in_force: InForce,
-    left_overs: LeftOvers,
+    left_overs: Resubmissions,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
     /// The last hand-over that was delivered and that the replica was not told of yet.
@@ -78,7 +78,7 @@ impl Application {
         catch_up: BlockCatchUp,
         clock: Clock,
         in_force: InForce,
-        left_overs: LeftOvers,
+        left_overs: Resubmissions,
     ) -> Result<Self, Fault> {
         let (timers, counts, outputs) = (CutTimers::default(), ApplicationCounts::default(), Vec::new());
         let mut application = Self {
@@ -316,7 +316,7 @@ impl Application {
 
     /// What its channels leave over after they have moved.
     #[must_use]
-    pub const fn left_overs(&self) -> &LeftOvers {
+    pub const fn left_overs(&self) -> &Resubmissions {
         &self.left_overs
     }
 

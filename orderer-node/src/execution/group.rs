@@ -23,7 +23,7 @@ use super::application::{Application, ApplicationCounts};
 use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
 use super::opening_votes::OpeningAsks;
-use super::resubmission::LeftOvers;
+use super::resubmission::Resubmissions;
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
 use super::validator::BodyJudge;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
@@ -72,7 +72,7 @@ pub struct GroupSetup {
     /// How far frontends are relied on.
     pub verification: Verification,
     /// Takes what channels leave over that have moved.
-    pub left_overs: LeftOvers,
+    pub left_overs: Resubmissions,
     /// Where faults go.
     pub faults: Faults,
 }

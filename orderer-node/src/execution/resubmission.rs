@@ -26,7 +26,7 @@ pub use self::kept::Kept;
 
 /// Where the members of a group put what is left over. Clones share it.
 #[derive(Clone, Debug)]
-pub struct LeftOvers {
+pub struct Resubmissions {
     queue: mpsc::UnboundedSender<LeftOver>,
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
@@ -37,7 +37,7 @@ pub struct LeftOvers {
 
 /// The other end.
 #[derive(Debug)]
-pub struct LeftOverQueue {
+pub struct ResubmissionQueue {
     waiting: mpsc::UnboundedReceiver<LeftOver>,
     passed_on: watch::Sender<u64>,
 }
@@ -75,17 +75,17 @@ pub trait Destinations: Send + Sync {
 
 /// Both ends for one group.
 #[must_use]
-pub fn left_overs() -> (LeftOvers, LeftOverQueue) {
+pub fn left_overs() -> (Resubmissions, ResubmissionQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
     let (sender, passed_on) = watch::channel(0);
     let room = Arc::new(Semaphore::new(LEFT_OVER_BYTES_MAX));
     (
-        LeftOvers { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
-        LeftOverQueue { waiting, passed_on: sender },
+        Resubmissions { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
+        ResubmissionQueue { waiting, passed_on: sender },
     )
 }
 
-impl LeftOvers {
+impl Resubmissions {
     /// Takes envelopes, in their order. What is beyond the bound is not passed on by this node before it starts again; the
     /// others do it meanwhile.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
@@ -128,12 +128,12 @@ impl LeftOvers {
 
 /// Passes on what `group` leaves over, until the group ends. What that takes long for waits on the disk.
 pub async fn pass_on(
-    queue: LeftOverQueue,
+    queue: ResubmissionQueue,
     group: GroupId,
     destinations: Arc<impl Destinations + 'static>,
     kept: Arc<Kept>,
 ) {
-    let LeftOverQueue { mut waiting, passed_on } = queue;
+    let ResubmissionQueue { mut waiting, passed_on } = queue;
     let (mut under_way, mut has_ended) = (FuturesOrdered::new(), false);
     let mut behind = std::pin::pin!(pass_on_kept(group, &*destinations, &kept));
     while !(has_ended && under_way.is_empty()) {

@@ -37,7 +37,7 @@ use crate::execution::embedded::{self, EmbeddedFrontend};
 use crate::execution::group::{self, GroupHandle, GroupSetup};
 use crate::execution::hosted::Control;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
-use crate::execution::resubmission::{self, LeftOvers};
+use crate::execution::resubmission::{self, Resubmissions};
 use crate::fault::{Fault, Faults};
 use crate::keys::{LevelNotice, NodeKeyring};
 use crate::sessions::SessionHost;
@@ -93,7 +93,7 @@ pub struct Hosting {
 struct Running {
     hosted: Arc<HostedGroup>,
     origin: Origin,
-    left_overs: LeftOvers,
+    left_overs: Resubmissions,
 }
 
 /// Channels that come to a group.
