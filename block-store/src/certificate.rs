@@ -29,7 +29,7 @@ use fabric_channel::{BlockVerifier, ChannelConfig, VerifiedSigner};
 use fabric_proto::common::{BlockHeader, Metadata, MetadataSignature};
 use fabric_proto::metadata::signatures_slot;
 use frontend_client::message::Push;
-use frontend_client::tally::{Certified, SignatureJudge};
+use frontend_client::tally::{Certified, SignatureVerifier};
 use mod_smart::{FaultModel, ReplicaId, Voters};
 use prost::Message as _;
 use replica_host::stages::Stage;
@@ -40,7 +40,7 @@ use crate::ledger::Ledger;
 
 /// Who may sign blocks under one configuration of a channel, and whose signatures certify one.
 #[derive(Debug)]
-pub struct Judge {
+pub struct PushVerifier {
     group: Arc<OrderingGroup>,
     verifier: BlockVerifier,
     /// Does the configuration say by which identity each consenter signs?
@@ -51,7 +51,7 @@ pub struct Judge {
 
 /// Why there is no judge for a block.
 #[derive(Debug, thiserror::Error)]
-pub enum JudgeError {
+pub enum VerifierError {
     /// The ledger does not tell the configuration.
     #[error(transparent)]
     History(#[from] HistoryError),
@@ -60,7 +60,7 @@ pub enum JudgeError {
     Moved(u64),
 }
 
-impl Judge {
+impl PushVerifier {
     /// The judge for blocks under this configuration, which `group` orders.
     #[must_use]
     pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
@@ -73,12 +73,16 @@ impl Judge {
     /// The judge for the block after `last`: the configuration is the one in force there, which the ledger has.
     ///
     /// # Errors
-    /// See [`JudgeError`].
-    pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<(Self, ChannelConfig), JudgeError> {
+    /// See [`VerifierError`].
+    pub fn after(
+        ledger: &Ledger,
+        last: u64,
+        group: &Arc<OrderingGroup>,
+    ) -> Result<(Self, ChannelConfig), VerifierError> {
         let last_config = last_config(ledger, last)?;
         let config = config_of(ledger, last_config)?;
         if !group.is_of(&config) {
-            return Err(JudgeError::Moved(last_config));
+            return Err(VerifierError::Moved(last_config));
         }
         Ok((Self::new(&config, group.clone()), config))
     }
@@ -126,7 +130,7 @@ pub fn slot0(certified: &Certified<Signed>) -> Bytes {
 }
 
 /// For whoever collects signatures from the members themselves.
-impl SignatureJudge for Judge {
+impl SignatureVerifier for PushVerifier {
     type Signed = Signed;
 
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Signed, String> {
@@ -146,7 +150,7 @@ impl SignatureJudge for Judge {
 
 /// Judges whole sets of signatures under one configuration, as somebody hands them over who had collected them.
 #[derive(Debug)]
-pub struct CertificateJudge(Judge);
+pub struct CertificateVerifier(PushVerifier);
 
 /// What a set of signatures is worth.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,13 +163,13 @@ pub enum Verdict {
     Wrong(String),
 }
 
-impl CertificateJudge {
+impl CertificateVerifier {
     /// The judge for the block after `last`, under the configuration in force there, which the ledger has.
     ///
     /// # Errors
-    /// There is none, see [`JudgeError`].
-    pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, JudgeError> {
-        Judge::after(ledger, last, group).map(|(judge, _)| Self(judge))
+    /// There is none, see [`VerifierError`].
+    pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
+        PushVerifier::after(ledger, last, group).map(|(judge, _)| Self(judge))
     }
 
     /// Judges the content of the signatures slot of the block with this header.
@@ -213,7 +217,7 @@ mod tests {
     #[test]
     fn where_signers_are_not_named_only_those_of_organisations_that_run_orderers_count() {
         let config = ChannelConfig::from_block(&real(0)).unwrap();
-        let mut judge = Judge::new(&config, Arc::new(ordering_group(&config).unwrap()));
+        let mut judge = PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()));
         let block = real(2);
         let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
         let der = block.header.unwrap().der();

@@ -1,7 +1,7 @@
 //! Counts what nodes have signed under one block number, until one header is certified.
 //!
 //! A push counts for its header and metadata value together, once per node, and only after its signature has been
-//! verified: peers will verify it too. How many certify a header is said in the [`SignatureJudge`]. What nodes say before a
+//! verified: peers will verify it too. How many certify a header is said in the [`SignatureVerifier`]. What nodes say before a
 //! block is decided counts in their regency only ([`crate::finality`]). Nothing is verified twice, and nothing after the
 //! certificate is complete.
 //!
@@ -18,7 +18,7 @@ use crate::message::Push;
 use crate::misbehaviour::Misbehaviour;
 
 /// Says which signatures are good, and which of them together are enough.
-pub trait SignatureJudge {
+pub trait SignatureVerifier {
     /// A good signature.
     type Signed: Clone;
 
@@ -88,7 +88,7 @@ impl<S: Clone> Tally<S> {
     pub fn count<'a>(
         &mut self,
         pushes: impl IntoIterator<Item = (ReplicaId, &'a Push)>,
-        judge: &impl SignatureJudge<Signed = S>,
+        judge: &impl SignatureVerifier<Signed = S>,
         mut complain: impl FnMut(ReplicaId, Misbehaviour, &str),
     ) -> Option<Certified<S>> {
         for (replica, push) in pushes {
@@ -113,7 +113,7 @@ impl<S: Clone> Tally<S> {
         &mut self,
         replica: ReplicaId,
         push: &Push,
-        judge: &impl SignatureJudge<Signed = S>,
+        judge: &impl SignatureVerifier<Signed = S>,
     ) -> Result<(), (Misbehaviour, String)> {
         let examined = self.examined.entry(replica).or_default();
         let is_too_many = examined.len() >= REGENCIES_MAX && push.finality != Finality::Decided;
@@ -145,7 +145,7 @@ impl<S: Clone> Tally<S> {
     }
 
     /// The header that is certified, if one is.
-    pub fn certified(&self, judge: &impl SignatureJudge<Signed = S>) -> Option<Certified<S>> {
+    pub fn certified(&self, judge: &impl SignatureVerifier<Signed = S>) -> Option<Certified<S>> {
         let (candidate, voters) =
             self.candidates.iter().find_map(|candidate| Some((candidate, candidate.final_by(judge)?)))?;
         let signatures = candidate.signatures.iter().filter(|(replica, _)| voters.contains(**replica));
@@ -192,7 +192,7 @@ impl<S> Candidate<S> {
     }
 
     /// Those by whose signatures it is final, if it is: their signatures count together and certify it.
-    fn final_by(&self, judge: &impl SignatureJudge<Signed = S>) -> Option<Voters> {
+    fn final_by(&self, judge: &impl SignatureVerifier<Signed = S>) -> Option<Voters> {
         let is_final = |voters: &Voters| {
             let signed = self.signatures.iter().filter(|(replica, _)| voters.contains(**replica));
             judge.certifies(*voters, signed.map(|(_, signed)| signed))

@@ -27,7 +27,10 @@ moved! {
     certainty => frontend_client::finality {
         pub use frontend_client::finality::Finality as Certainty;
     },
-    certificate => block_store::certificate,
+    certificate => block_store::certificate {
+        pub use block_store::certificate::CertificateVerifier as CertificateJudge;
+        pub use block_store::certificate::VerifierError as JudgeError;
+    },
     client => crate::api::client,
     config => crate::process::config,
     config_update => crate::admission::config_update,
@@ -81,7 +84,9 @@ moved! {
     stages => replica_host::stages,
     standalone => crate::process::standalone,
     status => crate::process::status,
-    tally => frontend_client::tally,
+    tally => frontend_client::tally {
+        pub use frontend_client::tally::SignatureVerifier as SignatureJudge;
+    },
     tentative_blocks => block_store::tentative_blocks,
     tls => replica_host::tls,
     tls_clients => crate::api::tls_clients,

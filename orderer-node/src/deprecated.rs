@@ -22,6 +22,7 @@ frontend_shim::moved! {
     joined => crate::execution::joined,
     journal => replica_host::journal,
     judge => crate::execution::validator {
+        pub use crate::execution::validator::BodyValidator as BodyJudge;
         pub use replica_host::replica::waiting_room::WaitingRoom;
     },
     left_over => crate::execution::resubmission {

@@ -46,7 +46,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::channels::catch_up::door;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::signer::BlockSigner;
-use crate::execution::validator::BodyJudge;
+use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
@@ -86,7 +86,7 @@ pub struct SessionHost {
     /// Checks what comes in.
     pub verify: WorkPool,
     /// By what configuration.
-    pub judge: BodyJudge,
+    pub judge: BodyValidator,
     /// Where checked requests go.
     pub inbox: mpsc::Sender<Event>,
     /// The sessions that stand.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::certificate::Judge;
+use crate::certificate::PushVerifier;
 use crate::group::ordering_group;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
@@ -41,11 +41,11 @@ fn real(number: u64) -> (Vec<(ReplicaId, Push)>, Metadata, [u8; 32]) {
     (pushes.collect(), slot0.clone(), header.previous_hash[..].try_into().unwrap())
 }
 
-fn judge() -> Judge {
+fn judge() -> PushVerifier {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../frontend-shim/tests/data/chain/0.block");
     let genesis = Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap();
     let config = ChannelConfig::from_block(&genesis).unwrap();
-    Judge::new(&config, Arc::new(ordering_group(&config).unwrap()))
+    PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()))
 }
 
 #[test]

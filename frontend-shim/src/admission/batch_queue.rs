@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::admission::pool::JudgePool;
+use crate::admission::pool::ValidationPool;
 
 /// What waits for the threads of a pool. Clones share it. It is as long as the room in the pool lets it become.
 pub(crate) struct BatchQueue<I, O> {
-    pool: JudgePool,
+    pool: ValidationPool,
     waiting: Arc<Mutex<Waiting<I, O>>>,
 }
 
@@ -32,7 +32,7 @@ struct Piece<I, O> {
 
 impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     /// Nothing waits yet.
-    pub(crate) fn new(pool: JudgePool) -> Self {
+    pub(crate) fn new(pool: ValidationPool) -> Self {
         Self { pool, waiting: Arc::new(Mutex::new(Waiting { pieces: VecDeque::new(), jobs: 0 })) }
     }
 
@@ -146,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_piece_is_done_and_a_panic_costs_only_the_piece_that_it_is_over() {
-        let pool = JudgePool::start();
+        let pool = ValidationPool::start();
         let gathered = BatchQueue::new(pool.clone());
         let most = Arc::new(AtomicUsize::new(0));
         let mut results = Vec::new();

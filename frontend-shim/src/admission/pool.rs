@@ -14,14 +14,14 @@ use crate::limits::{JUDGED_BYTES_MAX, JUDGED_LONG_BYTES_MAX, JUDGED_OVERHEAD_BYT
 
 /// A fixed set of threads. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct JudgePool {
+pub(crate) struct ValidationPool {
     /// Absent if the system gives no threads: envelopes are then judged where they are read.
     threads: Option<Arc<WorkThreads>>,
     room: Arc<Semaphore>,
     bytes_max: usize,
 }
 
-impl JudgePool {
+impl ValidationPool {
     /// Starts the threads for ordinary messages, one for each processor.
     pub(crate) fn start() -> Self {
         Self::start_with("admission", processors(), JUDGED_BYTES_MAX)
@@ -96,13 +96,13 @@ fn processors() -> usize {
 mod tests {
     use super::*;
 
-    async fn room(pool: &JudgePool, bytes: usize) -> OwnedSemaphorePermit {
+    async fn room(pool: &ValidationPool, bytes: usize) -> OwnedSemaphorePermit {
         pool.acquire(bytes).await.unwrap()
     }
 
     #[tokio::test]
     async fn room_comes_back_when_a_job_is_done_also_by_a_panic() {
-        let pool = JudgePool::start();
+        let pool = ValidationPool::start();
         assert_eq!(pool.run(room(&pool, usize::MAX).await, || 7).await, Some(7));
         assert_eq!(pool.run(room(&pool, usize::MAX).await, || -> u8 { panic!("a bug") }).await, None);
         drop(room(&pool, usize::MAX).await);

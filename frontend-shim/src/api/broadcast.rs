@@ -33,7 +33,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
-use crate::admission::pool::JudgePool;
+use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
 use crate::api::received::{Received, Repute, UnderWay};
@@ -58,12 +58,12 @@ pub struct BroadcastHandler {
 /// Who judges the envelopes of one kind, and those that wait to be judged by the rules of one desk.
 #[derive(Clone)]
 struct Lane {
-    pool: JudgePool,
+    pool: ValidationPool,
     judging: BatchQueue<Bytes, Judged>,
 }
 
-impl From<JudgePool> for Lane {
-    fn from(pool: JudgePool) -> Self {
+impl From<ValidationPool> for Lane {
+    fn from(pool: ValidationPool) -> Self {
         Self { judging: BatchQueue::new(pool.clone()), pool }
     }
 }
@@ -73,7 +73,7 @@ impl BroadcastHandler {
     #[must_use]
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
         let updates = UpdateTracker::new(submit.clone());
-        let (ordinary, long) = (JudgePool::start().into(), JudgePool::start_for_long().into());
+        let (ordinary, long) = (ValidationPool::start().into(), ValidationPool::start_for_long().into());
         Self { channels, submit, counters, signer: None, ordinary, long, updates, timing: Timing::default() }
     }
 
@@ -105,7 +105,7 @@ impl BroadcastHandler {
     }
 
     /// The threads that judge for all streams.
-    pub(crate) const fn pool(&self) -> &JudgePool {
+    pub(crate) const fn pool(&self) -> &ValidationPool {
         &self.ordinary.pool
     }
 

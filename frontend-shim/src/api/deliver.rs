@@ -34,7 +34,7 @@ use self::range::{Block, BlockRange};
 use self::request::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
-use crate::admission::pool::JudgePool;
+use crate::admission::pool::ValidationPool;
 use crate::api::received::{Received, Repute};
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedRequest, CountedWith};
@@ -45,13 +45,13 @@ use crate::process::status::Counters;
 pub struct DeliverHandler {
     channels: Channels,
     counters: Arc<Counters>,
-    pool: JudgePool,
+    pool: ValidationPool,
     timing: Timing,
 }
 
 impl DeliverHandler {
     /// A desk for the blocks of these channels. Who may read them is judged by the threads of `pool`.
-    pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: JudgePool) -> Self {
+    pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
         Self { channels, counters, pool, timing: Timing::default() }
     }
 

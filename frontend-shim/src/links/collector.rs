@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use block_store::body::read_body;
-use block_store::certificate::{Judge, JudgeError};
+use block_store::certificate::{PushVerifier, VerifierError};
 use block_store::certificate::{Signed, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
@@ -41,7 +41,7 @@ pub(crate) struct Collector {
     group: Arc<OrderingGroup>,
     frontend: FrontendId,
     bodies: Bodies,
-    judge: Judge,
+    judge: PushVerifier,
     number: u64,
     phase: Phase,
     silence: Silence,
@@ -85,7 +85,7 @@ pub(crate) enum CollectorError {
     #[error(transparent)]
     History(#[from] HistoryError),
     #[error(transparent)]
-    Judge(#[from] JudgeError),
+    PushVerifier(#[from] VerifierError),
     #[error("the ledger here holds another block {0} than the nodes have certified")]
     Diverged(u64),
     #[error("the certified block {0} has a metadata value without a last config block")]
@@ -139,7 +139,7 @@ impl Collector {
         tokio::select! {
             () = stop.cancelled() => {}
             error = self.collect() => {
-                if let CollectorError::Judge(JudgeError::Moved(number)) = error {
+                if let CollectorError::PushVerifier(VerifierError::Moved(number)) = error {
                     return self.end_at(number);
                 }
                 tracing::error!("channel {}: no more blocks are collected: {error}", self.channel.id());
@@ -329,7 +329,7 @@ impl Collector {
 
     /// A config block judges the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
-        let (judge, config) = Judge::after(self.channel.ledger(), number, &self.group)?;
+        let (judge, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
         self.judge = judge;
         // Where a node shares the ledger, it is the node that puts configurations in force.
         if self.bodies == Bodies::Pushed {
@@ -359,9 +359,9 @@ fn start_at(
     ledger: &Ledger,
     number: u64,
     group: &Arc<OrderingGroup>,
-) -> Result<(Judge, ChannelConfig, Tally<Signed>), CollectorError> {
+) -> Result<(PushVerifier, ChannelConfig, Tally<Signed>), CollectorError> {
     let last = number.checked_sub(1).ok_or(HistoryError::Missing(0))?;
-    let (judge, config) = Judge::after(ledger, last, group)?;
+    let (judge, config) = PushVerifier::after(ledger, last, group)?;
     let before = ledger.read(last)?.ok_or(HistoryError::Missing(last))?;
     Ok((judge, config, Tally::new(number, before.header.hash())))
 }

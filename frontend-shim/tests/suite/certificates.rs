@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use block_store::certificate::{CertificateJudge, Verdict};
+use block_store::certificate::{CertificateVerifier, Verdict};
 use fabric_proto::common::{Block, Metadata};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::message::Bodies;
@@ -15,7 +15,7 @@ use crate::network::{Network, eventually};
 struct Collected {
     block: Block,
     slot0: Metadata,
-    judge: CertificateJudge,
+    judge: CertificateVerifier,
 }
 
 impl Collected {
@@ -36,7 +36,7 @@ impl Collected {
         let block = Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap();
         let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
         assert_eq!(slot0.signatures.len(), replicas.len());
-        let judge = CertificateJudge::after(ledger, 0, &Arc::new(network.group())).unwrap();
+        let judge = CertificateVerifier::after(ledger, 0, &Arc::new(network.group())).unwrap();
         Self { block, slot0, judge }
     }
 

@@ -20,7 +20,7 @@ use frontend_client::limits::WINDOW_BLOCKS_MAX;
 use frontend_client::link::Mailbox;
 use frontend_client::message::{Bodies, Push, RequestAnswer, body_source};
 use frontend_client::pushed_blocks::PushedBlocks;
-use frontend_client::tally::{Certified, SignatureJudge, Tally};
+use frontend_client::tally::{Certified, SignatureVerifier, Tally};
 use mod_smart::{
     Answer, Digest, FrontendId, ReplicaId, Request, RequestId, Sealed, SessionId, Signature, Time, View, Voters,
 };
@@ -232,7 +232,7 @@ struct BlockKeys<'a> {
     view: &'a View,
 }
 
-impl SignatureJudge for BlockKeys<'_> {
+impl SignatureVerifier for BlockKeys<'_> {
     type Signed = BlockPush;
 
     fn verify(&self, replica: ReplicaId, _: &[u8], push: &Push) -> Result<BlockPush, String> {

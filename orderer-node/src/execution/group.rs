@@ -25,7 +25,7 @@ use super::joined::JoinedChannels;
 use super::opening_votes::OpeningAsks;
 use super::resubmission::Resubmissions;
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
-use super::validator::BodyJudge;
+use super::validator::BodyValidator;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
@@ -111,7 +111,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         faults: faults.clone(),
         limits: CatchUpLimits::default(),
     });
-    let (in_force, judge) = BodyJudge::new(setup.verification);
+    let (in_force, judge) = BodyValidator::new(setup.verification);
     let judge = judge.among(keyring.levels().members().clone());
     let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
     let replica_setup = ReplicaSetup {

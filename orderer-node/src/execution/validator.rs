@@ -25,14 +25,14 @@ pub struct InForce {
 
 /// Judges bodies. Clones share what they know.
 #[derive(Clone, Debug)]
-pub struct BodyJudge {
+pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
     members: Option<Arc<Members>>,
     verification: Verification,
 }
 
-impl BodyJudge {
+impl BodyValidator {
     /// A judge that knows of no configuration yet, and who is to tell it.
     #[must_use]
     pub fn new(verification: Verification) -> (InForce, Self) {
@@ -102,7 +102,7 @@ impl BodyJudge {
     }
 }
 
-impl Validator for BodyJudge {
+impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
         self.judge_all(requests).map_err(|objection| match objection {
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
@@ -160,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_names_a_later_configuration_waits_until_it_is_in_force() {
-        let (in_force, judge) = BodyJudge::new(Verification::Full);
+        let (in_force, judge) = BodyValidator::new(Verification::Full);
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         let ahead = Objection::Ahead { channel: channel.clone(), sequence: 0 };
         assert_eq!(judge.judge(&body(&channel), frontend), Err(ahead));
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
-        let (in_force, judge) = BodyJudge::new(Verification::Full);
+        let (in_force, judge) = BodyValidator::new(Verification::Full);
         in_force.set(configurations());
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         // The signature stands last.

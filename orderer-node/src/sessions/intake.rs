@@ -12,7 +12,7 @@ use replica_host::work_pool::{ClientRoom, ClientWork};
 
 use super::SessionHost;
 use crate::execution::joined::JoinedChannel;
-use crate::execution::validator::BodyJudge;
+use crate::execution::validator::BodyValidator;
 use crate::keys::NodeKeyring;
 
 /// Whose requests a session brings.
@@ -87,7 +87,7 @@ fn check(
     Sender { frontend, is_ours }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
-    judge: &BodyJudge,
+    judge: &BodyValidator,
 ) -> Result<Sealed<Request>, NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };

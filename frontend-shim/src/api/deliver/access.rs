@@ -5,14 +5,14 @@ use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 
 use crate::admission::authentication::Timing;
-use crate::admission::pool::JudgePool;
+use crate::admission::pool::ValidationPool;
 use crate::channels::Channel;
 
 /// The right of one request to be served. What was judged holds until the channel has another configuration; the
 /// creator's certificate may expire at any time.
 pub(super) struct Access {
     request: Envelope,
-    pool: JudgePool,
+    pool: ValidationPool,
     timing: Timing,
     judged: Option<Judged>,
 }
@@ -46,7 +46,7 @@ impl AccessReject {
 }
 
 impl Access {
-    pub fn new(request: Envelope, pool: JudgePool, timing: Timing) -> Self {
+    pub fn new(request: Envelope, pool: ValidationPool, timing: Timing) -> Self {
         Self { request, pool, timing, judged: None }
     }
 

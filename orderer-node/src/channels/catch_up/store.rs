@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use block_store::body::read_body;
-use block_store::certificate::{CertificateJudge, JudgeError, Verdict};
+use block_store::certificate::{CertificateVerifier, Verdict, VerifierError};
 use block_store::consenter_history::HistoryError;
 use block_store::fetch::GivenBlock;
 use block_store::group::OrderingGroup;
@@ -41,7 +41,7 @@ pub(super) struct BlockStore {
 pub(super) struct Rules {
     last_config: u64,
     /// None if the configuration cannot be read in this version, or is another group's: no certificate is believed then.
-    judge: Option<CertificateJudge>,
+    judge: Option<CertificateVerifier>,
     /// Of blocks that others made: they are certified if a peer would take them. None behind the last of these.
     others: Option<(u64, BlockVerifier)>,
 }
@@ -212,9 +212,9 @@ impl BlockStore {
         let block = Block::decode(stored.encoded()).map_err(|_| malformed())?;
         let last_config = last_config_index(&block).map_err(|_| malformed())?;
         let others = self.rules_of_others(number);
-        let judge = match CertificateJudge::after(&self.ledger, number, &self.group) {
+        let judge = match CertificateVerifier::after(&self.ledger, number, &self.group) {
             Ok(judge) => Some(judge),
-            Err(JudgeError::History(HistoryError::Ledger(error))) => return Err(error.into()),
+            Err(VerifierError::History(HistoryError::Ledger(error))) => return Err(error.into()),
             Err(error) => {
                 if others.is_none() {
                     tracing::warn!(channel = %self.channel, %error, "blocks are fetched without their certificates");

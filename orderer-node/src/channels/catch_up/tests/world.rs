@@ -33,7 +33,7 @@ use super::sources::Manners;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::signer::{BlockSigner, SignatureStyle};
-use crate::execution::validator::{BodyJudge, InForce};
+use crate::execution::validator::{BodyValidator, InForce};
 use crate::fault::{Fault, Faults};
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
@@ -243,7 +243,7 @@ impl World {
         let disk = DirDisk::open(self.folder.path().join(format!("frontends{replica}"))).unwrap();
         let credentials = CredentialStore::open(Arc::new(disk), self.group.id(), &keyring).unwrap();
         let joined = self.joined(replica, ledger, self.config.clone());
-        let (in_force, judge) = BodyJudge::new(Verification::Full);
+        let (in_force, judge) = BodyValidator::new(Verification::Full);
         self.in_force.lock().unwrap().push(in_force);
         Arc::new(SessionHost {
             me: ReplicaId(replica),
