@@ -1,15 +1,16 @@
-//! What a request body must be before a replica takes it in.
+//! Validation of a request body before a replica accepts it.
 //!
-//! Two questions, both asked in parallel ahead of everything else. [`check`] needs no state: what it refuses no correct
-//! client sends and no correct replica passes on. [`judge`] asks in addition whether the channel's configuration permits
-//! what the body holds, under the config sequence that the body names; what it refuses is not held here, so it is never
-//! acknowledged, proposed or written for. Whoever names a sequence that is not in force here any more is judged when its
-//! turn comes, because what was acknowledged once stays so.
+//! There are two checks. Both run in parallel, before everything else. [`check`] needs no state: no correct client
+//! sends a body that fails it, and no correct replica forwards one. [`judge`] also verifies that the channel's
+//! configuration permits the content, under the config sequence that the body names. A replica does not store a body
+//! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
+//! validated when it is executed, because an acknowledgement cannot be withdrawn.
 //!
-//! The ordering application looks at each envelope again when its turn comes: what is ordered must be well formed even if
-//! its admission was somebody else's duty.
+//! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
+//! even if another node admitted it.
 //!
-//! Sources: canonical form, contract section 3.6; header types and filters, section 2.1; CONFIG, section 2.6.
+//! Sources: canonical form, `docs/fabric-contract.md#envelope-encoding`; header types and filters,
+//! `docs/fabric-contract.md#filters`; CONFIG, `docs/fabric-contract.md#validation-at-ordering`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,29 +32,29 @@ use crate::opening::Opening;
 /// The configurations in force, by channel.
 pub type Configurations = BTreeMap<ChannelId, Arc<ChannelConfig>>;
 
-/// How far a node relies on the frontends.
+/// How far a node trusts the frontends' validation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verification {
     /// Not at all: every node verifies every signature against the Writers policy.
     #[default]
     Full,
-    /// For ordinary envelopes: whether their creators may write is for the frontends to see to, as in the thesis.
+    /// For ordinary envelopes, only the frontends verify that the creator may write, as in the thesis.
     Frontends,
 }
 
 /// Checks the form of the body of a request of `origin` in a group that stays at level 1.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// The first defect of the body.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
     read(body, origin, None).map(|_| ())
 }
 
-/// What bodies are judged by in one state of a group: see [`crate::Ordering::rules`].
+/// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     pub(crate) configurations: Arc<Configurations>,
-    /// The last config sequence of each channel that has moved and is forgotten.
+    /// The last config sequence of each channel that has moved and left only a tombstone.
     pub(crate) moved: BTreeMap<ChannelId, u64>,
     pub(crate) level: Level,
 }
@@ -71,17 +72,17 @@ impl Rules {
         self.level
     }
 
-    /// Is this configuration in force, or was it?
+    /// Whether this configuration is in force or has been.
     #[must_use]
     pub fn has_reached(&self, channel: &ChannelId, sequence: u64) -> bool {
         let in_force = self.configurations.get(channel).map(|config| config.sequence());
         in_force.or_else(|| self.moved.get(channel).copied()) >= Some(sequence)
     }
 
-    /// As [`judge`], at any level. Who does not know the members takes no command that raises it.
+    /// Like [`judge`], at any level. Without `members`, every command that raises the level is rejected.
     ///
     /// # Errors
-    /// The first thing that is wrong with the body, or that it cannot be judged here yet.
+    /// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
     pub fn judge(
         &self,
         body: &Bytes,
@@ -90,7 +91,7 @@ impl Rules {
         verification: Verification,
     ) -> Result<(), Objection> {
         let mut parts = read(body, origin, members)?;
-        // The group that orders the channel now judges what is left over.
+        // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
         judge_parts(parts, &self.configurations, verification)
     }
@@ -102,10 +103,11 @@ impl From<Configurations> for Rules {
     }
 }
 
-/// Checks the body of a request of `origin` in a group that stays at level 1, and whether these configurations permit what it holds.
+/// Checks the form of a request body of `origin`, and that these configurations permit its content. For a group that
+/// stays at level 1.
 ///
 /// # Errors
-/// The first thing that is wrong with it, or that it cannot be judged here yet.
+/// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
 pub fn judge(
     body: &Bytes,
     origin: Client,
@@ -135,58 +137,58 @@ fn judge_parts(parts: Vec<Part>, configurations: &Configurations, verification: 
     Ok(())
 }
 
-/// Why a body is not taken in.
+/// Why a body is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
-    /// No correct sender sends it.
+    /// The body is malformed: no correct sender sends it.
     #[error(transparent)]
     Form(#[from] CommandReject),
-    /// It names a configuration that is not in force here yet, if there is such a one.
+    /// The body names a configuration that is not in force here yet, and may not exist.
     #[error("config sequence {sequence} of channel {channel} is not in force here yet")]
     Ahead {
-        /// Which channel.
+        /// The channel that the body names.
         channel: ChannelId,
-        /// The sequence that it names.
+        /// The config sequence that the body names.
         sequence: u64,
     },
     /// No correct frontend admits it under the configuration that it names.
     #[error("envelope {index} for channel {channel}: {reject}")]
     NotPermitted {
-        /// Where it was to be ordered.
+        /// The channel that the envelope was submitted to.
         channel: ChannelId,
-        /// Its position among those of the same command, from 0.
+        /// The envelope's position in its command, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
 }
 
-/// Why a replica does not take a body in, whatever the state of its channels.
+/// Why a replica rejects a body regardless of the state of its channels.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandReject {
     /// The body is not a list of commands.
     #[error("malformed request body: {0}")]
     Body(#[from] CommandError),
-    /// A group of envelopes without an envelope.
+    /// A command to order envelopes holds none.
     #[error("a group for channel {channel} holds no envelope")]
     NoEnvelopes {
-        /// Of which channel.
+        /// The channel that the command names.
         channel: ChannelId,
     },
     /// One of its envelopes may not be ordered.
     #[error("envelope {index} for channel {channel}: {reject}")]
     Envelope {
-        /// Where it was to be ordered.
+        /// The channel that the envelope was submitted to.
         channel: ChannelId,
-        /// Its position among those of the same command, from 0.
+        /// The envelope's position in its command, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
     /// A command that only replicas may send.
     #[error("a frontend may only have envelopes ordered")]
     NotAllowed,
-    /// A level is to be raised against the will of a member.
+    /// A command to raise the level lacks a member's valid consent.
     #[error("not all members have consented to the level")]
     Consents,
     /// The block cannot open this channel.
@@ -194,7 +196,7 @@ pub enum CommandReject {
     Genesis {
         /// The channel to open.
         channel: ChannelId,
-        /// What is wrong with the block.
+        /// Why the block was rejected.
         reject: Box<ConfigBlockReject>,
     },
 }
@@ -202,19 +204,19 @@ pub enum CommandReject {
 /// Why an envelope is not ordered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeReject {
-    /// It does not decode.
+    /// The envelope does not decode.
     #[error(transparent)]
     Malformed(#[from] EnvelopeError),
     /// Peers would refuse a block that holds it.
     #[error(transparent)]
     NotCanonical(#[from] CanonicalError),
-    /// It names another channel than the one it is filed under.
+    /// Its header names another channel than its command does.
     #[error("its header names the channel {named:?}")]
     OtherChannel {
         /// The name in its header.
         named: String,
     },
-    /// CONFIG_UPDATE or ORDERER_TRANSACTION, or CONFIG where an ordinary one belongs, or the other way round.
+    /// The header type is CONFIG_UPDATE or ORDERER_TRANSACTION, or does not match the command (CONFIG or ordinary).
     #[error("envelopes of header type {0} are not ordered so")]
     HeaderType(i32),
     /// The channel is under maintenance.
@@ -223,7 +225,7 @@ pub enum EnvelopeReject {
     /// The configuration does not permit it.
     #[error(transparent)]
     Filter(#[from] FilterReject),
-    /// It does not lead to the next configuration.
+    /// The CONFIG envelope does not yield the next configuration.
     #[error(transparent)]
     Config(#[from] Box<ConfigTransactionReject>),
 }
@@ -237,7 +239,7 @@ impl From<ConfigTransactionReject> for EnvelopeReject {
 /// Decodes an ordinary envelope that is to be ordered in `channel` and checks everything that needs no state.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The first defect of the envelope.
 pub fn admit_envelope(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {
     let envelope = admit(channel, envelope)?;
     if HEADER_TYPES_REFUSED.iter().any(|&refused| envelope.header_type() == i32::from(refused)) {
@@ -249,7 +251,7 @@ pub fn admit_envelope(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, 
 /// Decodes a CONFIG envelope that is to be ordered in `channel` and checks everything that needs no state.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The first defect of the envelope.
 pub fn admit_config(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {
     let envelope = admit(channel, envelope)?;
     if !envelope.is_config() {
@@ -258,10 +260,10 @@ pub fn admit_config(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, En
     Ok(envelope)
 }
 
-/// Does this configuration permit an ordinary envelope?
+/// Checks that this configuration permits an ordinary envelope.
 ///
 /// # Errors
-/// Why it does not.
+/// The channel is in maintenance mode, or a filter rejects the envelope.
 pub fn permit(config: &ChannelConfig, envelope: &Envelope) -> Result<(), EnvelopeReject> {
     if filters::is_in_maintenance(config) {
         return Err(EnvelopeReject::Maintenance);
@@ -269,7 +271,7 @@ pub fn permit(config: &ChannelConfig, envelope: &Envelope) -> Result<(), Envelop
     Ok(filters::check(config, envelope, None)?)
 }
 
-/// The first of these envelopes that it does not permit.
+/// The first envelope that the configuration does not permit, with its index.
 fn first_not_permitted(
     config: &ChannelConfig,
     envelopes: &[Envelope],
@@ -285,13 +287,13 @@ fn first_not_permitted(
     results.find_map(|(index, result)| Some((index, result.err()?.into())))
 }
 
-/// What is to be ordered, decoded.
+/// The decoded content of a command.
 enum Ordered {
     Envelopes(Vec<Envelope>),
     Config(Box<Envelope>),
 }
 
-/// With its channel, and the config sequence that it names.
+/// A command's channel, config sequence and content.
 type Part = (ChannelId, u64, Ordered);
 
 fn read(body: &Bytes, origin: Client, members: Option<&Members>) -> Result<Vec<Part>, CommandReject> {

@@ -1,27 +1,27 @@
-//! The application run ahead of the decisions: what the next blocks will be, unless a regency ends too early.
+//! Speculative execution: computes the next blocks before their batches are decided.
 //!
-//! Two copies of the state exist. One executes decisions and nothing else; everything that lasts comes from it. The other
-//! executes what is delivered tentatively, and only its blocks are of use. To take something back is to drop the copy, so
-//! no part of the state, the open cut for one, can be forgotten.
+//! Two copies of the state exist. One executes only decisions; everything durable comes from it. The other executes
+//! tentative deliveries, and only its blocks are used. They are the final blocks unless the regency ends too early. A
+//! rollback drops the whole copy, so it cannot miss a part of the state, such as the open cut.
 
 use mod_smart::{InstanceId, Tentative};
 
 use crate::ordering::Ordering;
 use crate::output::{CutBlock, Output};
 
-/// The copy that runs ahead.
+/// The speculative copy of the ordering state.
 #[derive(Clone, Debug, Default)]
 pub struct Ahead {
-    /// The state after the last instance that was executed, which is named. None while nothing runs ahead.
+    /// The copy, with the last instance that it executed. `None` while nothing is executed speculatively.
     copy: Option<(Ordering, InstanceId)>,
     /// The last decision that was executed, if one was since the state was last replaced.
     delivered: Option<InstanceId>,
 }
 
 impl Ahead {
-    /// Executes a batch that is likely to be decided, given the state after the last decision. Gives the blocks that it
-    /// completes. A batch that brings a configuration or opens a channel has to wait for its decision, and so has
-    /// everything behind it.
+    /// Executes a tentative batch, given the state after the last decision. Returns the blocks that the batch
+    /// completes. A batch that changes a configuration or opens a channel must wait for its decision, and so must all
+    /// later batches.
     pub fn execute(&mut self, decided: &Ordering, tentative: &Tentative) -> Vec<CutBlock> {
         let follows = |last: InstanceId| last.next() == tentative.instance;
         let mut ordering = match self.copy.take() {
@@ -45,18 +45,18 @@ impl Ahead {
         blocks.collect()
     }
 
-    /// A decision was executed. A copy that had executed it goes on.
+    /// Records that a decision was executed. The copy is kept if it has executed that instance.
     pub fn on_delivered(&mut self, instance: InstanceId) {
         self.delivered = Some(instance);
         self.copy.take_if(|(_, last)| *last < instance);
     }
 
-    /// What was executed and is not decided need not come to be.
+    /// Rolls back everything that was executed but not decided.
     pub fn retract(&mut self) {
         self.copy = None;
     }
 
-    /// Another state takes the place of the decided one.
+    /// Resets the copy after the decided state was replaced.
     pub fn on_restored(&mut self) {
         *self = Self::default();
     }

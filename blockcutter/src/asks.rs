@@ -1,8 +1,9 @@
-//! Which replicas have asked for which channel to be opened, and how.
+//! The replicas' votes to open a channel.
 //!
-//! A channel opens when a quorum asks for the same genesis block, or for the same tip of a chain that others ordered so far
-//! (protocol.md, Actors and groups). Only digests are kept: the ask that completes a quorum brings the rest itself. A later ask of a replica replaces its earlier one, so an
-//! administrator who joined with the wrong file can join again.
+//! A channel opens when a quorum votes for the same genesis block, or for the same tip of a chain that other nodes
+//! ordered so far (`PROTOCOL.md#normal-phase`, "Opening"). Only digests are kept: the vote that completes a quorum
+//! carries the block. A replica's later vote replaces its earlier one, so an administrator can join again after joining
+//! with the wrong file.
 
 use std::collections::BTreeMap;
 
@@ -15,31 +16,33 @@ use crate::limits::ASKS_PER_REPLICA_MAX;
 /// SHA-256 of the bytes of a genesis block: what replicas compare when they open a channel.
 pub type GenesisDigest = [u8; 32];
 
-/// See [`GenesisDigest`].
+/// Computes the [`GenesisDigest`] of a marshalled block.
 #[must_use]
 pub fn genesis_digest(genesis: &[u8]) -> GenesisDigest {
     Sha256::digest(genesis).into()
 }
 
-/// The asks for channels that are not open. No channel stands here without an ask.
+/// The votes for channels that are not open. Every listed channel has at least one vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpeningAsks {
     channels: BTreeMap<ChannelId, BTreeMap<ReplicaId, GenesisDigest>>,
 }
 
-/// One replica's wish to open one channel.
+/// One replica's vote to open one channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpeningAsk {
-    /// Which channel.
+    /// The channel to open.
     pub channel: ChannelId,
-    /// Who asks.
+    /// The replica that votes.
     pub replica: ReplicaId,
-    /// With which genesis block. Two different ones for one channel are a conflict that its administrators must settle.
+    /// The genesis block voted for. Different digests for one channel are a conflict that its administrators must
+    /// resolve.
     pub genesis: GenesisDigest,
 }
 
 impl OpeningAsks {
-    /// Notes an ask and says who asks for the same. None if the replica has too many open asks already.
+    /// Records a vote and returns the replicas that voted for the same block. `None` if the replica has too many
+    /// outstanding votes.
     pub fn on_ask(&mut self, ask: OpeningAsk) -> Option<Voters> {
         let OpeningAsk { channel, replica, genesis } = ask;
         let is_replacement = self.channels.get(&channel).is_some_and(|asks| asks.contains_key(&replica));
@@ -51,18 +54,19 @@ impl OpeningAsks {
         Some(asks.iter().filter(|(_, other)| **other == genesis).map(|(&replica, _)| replica).collect())
     }
 
-    /// Does this ask stand already?
+    /// Whether this vote is recorded already.
     #[must_use]
     pub fn contains(&self, ask: &OpeningAsk) -> bool {
         self.channels.get(&ask.channel).and_then(|asks| asks.get(&ask.replica)) == Some(&ask.genesis)
     }
 
-    /// Forgets the asks for a channel, because it has opened.
+    /// Drops the votes for a channel that has opened.
     pub fn remove(&mut self, channel: &ChannelId) {
         self.channels.remove(channel);
     }
 
-    /// Forgets the asks of a replica that has as many as it may. It repeats those that its administrator has not withdrawn.
+    /// Drops all votes of a replica that has reached its limit. The replica repeats those that its administrator has
+    /// not withdrawn.
     pub(crate) fn make_room(&mut self, replica: ReplicaId) {
         if self.count_of(replica) >= ASKS_PER_REPLICA_MAX {
             self.channels.retain(|_, asks| {
@@ -72,7 +76,7 @@ impl OpeningAsks {
         }
     }
 
-    /// All asks, by channel and replica.
+    /// All votes, sorted by channel and replica.
     pub fn iter(&self) -> impl Iterator<Item = OpeningAsk> {
         self.channels.iter().flat_map(|(channel, asks)| {
             asks.iter().map(|(&replica, &genesis)| OpeningAsk { channel: channel.clone(), replica, genesis })

@@ -1,7 +1,7 @@
-//! Envelopes that wait together, on their way into one request body.
+//! Builds a request batch: several envelopes in the body of one request.
 //!
-//! Envelopes that were admitted to one channel under one configuration keep their order; channels are written in the order
-//! of their names, new configurations last. The size is known at any time without encoding anything.
+//! Envelopes that were admitted to one channel under one configuration keep their order; channels are written in the
+//! order of their names, new configurations last. The size is known at any time without encoding anything.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +23,13 @@ pub struct BundleBuilder {
 }
 
 impl BundleBuilder {
-    /// Nothing yet.
+    /// An empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Would the body still be within [`crate::limits`] with this envelope?
+    /// Whether the body would stay within [`crate::limits`] with this envelope.
     #[must_use]
     pub fn has_room_for(&self, channel: &ChannelId, sequence: u64, envelope: &Bytes) -> bool {
         let is_known = self.groups.contains_key(&(channel.clone(), sequence));
@@ -39,7 +39,7 @@ impl BundleBuilder {
             && self.bytes + header + envelope_bytes(envelope) <= BODY_BYTES_MAX
     }
 
-    /// Would the body still be within [`crate::limits`] with this CONFIG envelope?
+    /// Whether the body would stay within [`crate::limits`] with this CONFIG envelope.
     #[must_use]
     pub fn has_room_for_config(&self, channel: &ChannelId, envelope: &Bytes) -> bool {
         self.has_room_for_command() && self.bytes + config_bytes(channel, envelope) <= BODY_BYTES_MAX
@@ -49,7 +49,7 @@ impl BundleBuilder {
         self.groups.len() + self.configs.len() < COMMANDS_MAX
     }
 
-    /// Adds an ordinary envelope, admitted under this config sequence, behind those of its channel.
+    /// Appends an ordinary envelope, admitted under this config sequence, to those of its channel.
     pub fn push(&mut self, channel: &ChannelId, sequence: u64, envelope: Bytes) {
         self.envelopes += 1;
         self.bytes += envelope_bytes(&envelope);
@@ -60,19 +60,19 @@ impl BundleBuilder {
         group.push(envelope);
     }
 
-    /// Adds a CONFIG envelope that leads on from this config sequence. It comes behind all ordinary envelopes.
+    /// Adds a CONFIG envelope that updates this config sequence. It is encoded after all ordinary envelopes.
     pub fn push_config(&mut self, channel: &ChannelId, sequence: u64, envelope: Bytes) {
         self.bytes += config_bytes(channel, &envelope);
         self.configs.push((channel.clone(), sequence, envelope));
     }
 
-    /// How many envelopes there are.
+    /// The number of envelopes, CONFIG envelopes included.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.envelopes + self.configs.len()
     }
 
-    /// Is there no envelope?
+    /// Whether the batch holds no envelope.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -84,7 +84,7 @@ impl BundleBuilder {
         self.bytes
     }
 
-    /// The body.
+    /// Encodes the batch as a request body.
     #[must_use]
     pub fn finish(self) -> Bytes {
         let mut writer = Writer::with_capacity(self.bytes);

@@ -1,10 +1,12 @@
-//! The chain of one channel: what is open, and the tip that the next block will name.
+//! The replicated state of one channel's chain of blocks.
 //!
-//! Invariants: the next block has the number after the tip's; replicas are noted as askers only while a cut is open, and
-//! only for its number; every envelope that entered a cut was noted in the de-duplication memory at that moment; a config
-//! block is the last one cut under its predecessor's rules and the first to name itself as last config.
+//! Invariants: the next block has the number after the tip's. Time-to-cut votes are recorded only while a cut is open,
+//! and only for its number. Every envelope is added to the de-duplication memory when it enters a cut. A config block
+//! is the last block cut under the previous configuration, and the first to name itself as last config.
 //!
-//! Sources: contract sections 3.1 to 3.3 and 4; cutting by time, protocol.md, Normal phase.
+//! Sources: `docs/fabric-contract.md#block-hashes`, `docs/fabric-contract.md#block-metadata`,
+//! `docs/fabric-contract.md#block-signatures`, `docs/fabric-contract.md#block-cutting`; cuts by time,
+//! `PROTOCOL.md#normal-phase`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,44 +25,44 @@ use crate::cutter::{Cuts, Cutter};
 use crate::ordered::OrderedDigests;
 use crate::output::{CutBlock, SkipReason};
 
-/// One channel's chain and what is about to be chained.
+/// One channel's tip, configuration and open cut.
 #[derive(Clone, Debug)]
 pub struct Chain {
     pub(crate) channel: ChannelId,
     /// The latest config block, marshalled; the genesis block at first.
     pub(crate) config_block: Bytes,
-    /// What it configures.
+    /// The configuration in that block.
     pub(crate) config: Arc<ChannelConfig>,
-    /// The block after which this group orders the channel: its first one, unless others ordered it before.
+    /// The block after which this group orders the channel: the genesis block, unless other nodes ordered it before.
     pub(crate) opened_at: Tip,
     pub(crate) tip: Tip,
     pub(crate) last_config: u64,
     pub(crate) cutter: Cutter<Bytes>,
     pub(crate) askers: Voters,
     pub(crate) ordered: OrderedDigests,
-    /// Did the last config block give the channel to other nodes? Nothing is ordered here any more then.
+    /// Whether the last config block moved the channel to other nodes. This group then orders nothing more for it.
     pub(crate) is_moved: bool,
-    /// The instance that opened it or made its last block. No part of the state at level 1.
+    /// The instance that opened the channel or cut its last block. Not part of the state at level 1.
     pub(crate) active_at: InstanceId,
 }
 
 /// The last block of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
-    /// Its number.
+    /// The block number.
     pub number: u64,
-    /// The hash of its header.
+    /// SHA-256 of the block header, which the next block names as its previous hash.
     pub header_hash: [u8; 32],
 }
 
 /// A cut that may still grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenCut {
-    /// The block it will become.
+    /// The number of the block that it will become.
     pub number: u64,
     /// How many envelopes it holds, at least one.
     pub envelopes: usize,
-    /// Their sizes added up: payloads and signatures.
+    /// The total size of their payloads and signatures.
     pub bytes: u64,
     /// How long it may stay open.
     pub timeout: Duration,
@@ -74,8 +76,8 @@ impl Chain {
         Self::take_up(genesis, tip, OrderedDigests::default())
     }
 
-    /// The chain that others made up to this tip, with its last config block, whose memory it shares, and what was ordered
-    /// last.
+    /// Continues a chain that other nodes ordered up to this tip. Shares the memory of the last config block. `ordered`
+    /// is the initial de-duplication memory.
     #[must_use]
     pub fn take_up(last_config: &ConfigBlock, tip: Tip, ordered: OrderedDigests) -> Self {
         Self {
@@ -93,8 +95,8 @@ impl Chain {
         }
     }
 
-    /// The chain with its configuration and nothing else of its past: what was ordered, its last blocks and its open cut are
-    /// for whoever reads a state to fill in.
+    /// A copy that keeps only the configuration. The snapshot decoder fills in the de-duplication memory, the tip and
+    /// the open cut.
     pub(crate) fn only_configured(&self) -> Self {
         Self {
             channel: self.channel.clone(),
@@ -111,7 +113,7 @@ impl Chain {
         }
     }
 
-    /// The last block.
+    /// The last block that was cut.
     #[must_use]
     pub const fn tip(&self) -> Tip {
         self.tip
@@ -141,13 +143,13 @@ impl Chain {
         self.opened_at
     }
 
-    /// Did the last config block give the channel to other nodes? The chain ends with it in this group.
+    /// Whether the last config block moved the channel to other nodes. In this group the chain ends with that block.
     #[must_use]
     pub const fn is_moved(&self) -> bool {
         self.is_moved
     }
 
-    /// What is open, if anything is.
+    /// The open cut, if there is one.
     #[must_use]
     pub fn open_cut(&self) -> Option<OpenCut> {
         self.cutter.is_open().then(|| OpenCut {
@@ -158,11 +160,12 @@ impl Chain {
         })
     }
 
-    /// An ordinary envelope of this channel, admitted under the configuration of this sequence, has its turn. If that is in
-    /// force, a quorum has seen that it permits the envelope; if not, the envelope is judged now.
+    /// Executes an ordinary envelope that was admitted under this config sequence. If the sequence is still in force, a
+    /// quorum has verified that the envelope is permitted. Otherwise it is validated now.
     ///
     /// # Errors
-    /// It is larger than the channel allows, was ordered lately, or is not permitted any more; or the channel has moved.
+    /// The envelope is larger than the channel allows, is a duplicate, or is no longer permitted; or the channel has
+    /// moved.
     pub fn on_envelope(
         &mut self,
         at: InstanceId,
@@ -184,18 +187,18 @@ impl Chain {
             permit(&self.config, envelope)?;
         }
         self.remember(envelope)?;
-        // A copy: an envelope that waits must not keep alive the whole body that brought it.
+        // Copied, so that a waiting envelope does not keep the whole request body in memory.
         let cuts = self.cutter.on_envelope(size, Bytes::copy_from_slice(envelope.bytes()));
         Ok(self.chain_all(at, cuts))
     }
 
-    /// A CONFIG envelope of this channel has its turn, which leads on from the configuration of this sequence. It is
-    /// computed again from its own update, whoever has vouched for it: a wrong one would stop every peer. It cuts what is
-    /// open and becomes a block of its own, after which its batch size and timeout apply.
+    /// Executes a CONFIG envelope that updates this config sequence. The configuration is always recomputed from the
+    /// update, because a wrong one would stop every peer. The open cut is closed and the envelope becomes a block of
+    /// its own. The new batch size and timeout apply after that block.
     ///
     /// # Errors
-    /// It was ordered lately, or does not bring the next configuration of this channel, or the channel has moved. The chain
-    /// is as it was then.
+    /// The envelope is a duplicate or does not yield the channel's next configuration, or the channel has moved. The
+    /// chain is then unchanged.
     pub fn on_config(
         &mut self,
         at: InstanceId,
@@ -222,7 +225,8 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// A replica's timer for this number has fired there. Once one of those who say so must be correct, the cut is made.
+    /// Counts a replica's time-to-cut vote for this block number. The block is cut at `f + 1` votes, when one voter
+    /// must be correct.
     ///
     /// # Errors
     /// The number is not the open one.
@@ -257,8 +261,8 @@ impl Chain {
         cuts.into_iter().map(|data| self.chain(at, data)).collect()
     }
 
-    /// Makes the next block of this data. What signatures cover names the instance that completed it: signatures that were
-    /// made before anything was decided must not add up with those over the same header in another instance.
+    /// Makes the next block from this data. The signed metadata names the instance that completed the block, so that
+    /// tentative signatures cannot be combined with signatures over the same header from another instance.
     fn chain(&mut self, at: InstanceId, data: Vec<Bytes>) -> CutBlock {
         assert!(!data.is_empty(), "an empty block");
         let number = self.next_number();
@@ -284,8 +288,8 @@ impl Chain {
         }
     }
 
-    /// The configuration that a CONFIG envelope brings, in a block that can be kept. Its number is not known yet, since what
-    /// is open has to be cut first, so the longest one stands for it.
+    /// Verifies a CONFIG envelope, and that its block fits the size limit. The block number is unknown until the open
+    /// cut is closed, so the number with the longest encoding is used.
     fn next_config(&self, envelope: &Envelope) -> Result<Arc<ChannelConfig>, SkipReason> {
         let config = config_transaction::verify_ordered(&self.config, envelope).map_err(EnvelopeReject::from)?;
         let hash = Bytes::copy_from_slice(&self.tip.header_hash);
@@ -294,8 +298,8 @@ impl Chain {
         Ok(config)
     }
 
-    /// Turns the block just cut into the config block that it is, and puts its configuration in force. If other nodes are to
-    /// go on, they are to remember what was ordered, and nobody here.
+    /// Marks the block just cut as a config block and puts its configuration in force. If the channel moves, the
+    /// de-duplication memory is dropped here: the next group keeps it.
     fn enter_config(&mut self, config: Arc<ChannelConfig>, block: &mut CutBlock) {
         let number = block.header.number;
         block.is_config = true;

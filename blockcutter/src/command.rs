@@ -1,8 +1,8 @@
-//! The language of request bodies: what a client can ask the ordering service to do.
+//! The format of request bodies: the commands that a client can submit.
 //!
-//! A body is a list of commands, one after the other until it ends; an empty body is an empty list. Decoding shares the
-//! body's memory, checks every count and length before it allocates, and accepts one spelling only: what decodes encodes
-//! to the same bytes. Nothing here looks inside an envelope or a genesis block; [`crate::admission`] does.
+//! A body is a sequence of commands; an empty body is an empty list. Decoding shares the body's memory and checks every
+//! count and length before it allocates. The encoding is canonical: a decoded body encodes to the same bytes. Envelopes
+//! and genesis blocks are opaque here; [`crate::admission`] validates them.
 
 use bytes::Bytes;
 use fabric_proto::{ChannelId, ChannelIdError};
@@ -15,12 +15,12 @@ use crate::level::Level;
 use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, CONFIG_BLOCK_BYTES_MAX, ENVELOPES_MAX, ORDERED_DIGESTS_MAX};
 use crate::ordered::EnvelopeDigest;
 
-/// One thing to do.
+/// One command of a request body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Order these envelopes, in this order.
     Envelopes {
-        /// Where they belong.
+        /// The channel to order them in.
         channel: ChannelId,
         /// The config sequence under which they were admitted.
         sequence: u64,
@@ -29,50 +29,50 @@ pub enum Command {
     },
     /// Put the next configuration in force.
     Config {
-        /// Whose.
+        /// The channel to reconfigure.
         channel: ChannelId,
-        /// The config sequence that it leads on from.
+        /// The config sequence that the envelope updates.
         sequence: u64,
         /// A marshalled CONFIG envelope.
         envelope: Bytes,
     },
-    /// The sender's timer for the open cut has fired. Replicas only.
+    /// A time-to-cut vote: the sender's timer for the open cut has fired. Replicas only.
     CutAfterTimeout {
-        /// Whose cut.
+        /// The channel whose cut is open.
         channel: ChannelId,
         /// The block that the open cut is to become.
         number: u64,
     },
-    /// The sender's administrator has joined this channel. Replicas only.
+    /// A vote to open a channel that the sender's administrator has joined. Replicas only.
     OpenChannel {
-        /// Which.
+        /// The channel to open.
         channel: ChannelId,
         /// The marshalled genesis block, byte for byte as it will be served.
         genesis: Bytes,
     },
-    /// The sender has the chain of this channel, which others ordered so far, and is to order it from now on. Replicas only.
+    /// A vote to continue a chain that other nodes ordered so far, and that the sender holds. Replicas only.
     TakeUpChannel {
-        /// Which.
+        /// The channel to continue.
         channel: ChannelId,
         /// The last config block, marshalled without signatures: see [`crate::config_block::without_signatures`].
         config_block: Bytes,
-        /// The last block.
+        /// The last block of the existing chain.
         tip: Tip,
-        /// What was ordered last, oldest first: the de-duplication memory to begin with.
+        /// The digests of the last ordered envelopes, oldest first: the initial de-duplication memory.
         ordered: Vec<EnvelopeDigest>,
     },
-    /// The sender leads this regency and gives the lead to another replica. The leader only.
+    /// The sender transfers leadership to another replica. Only the leader of the regency may send it.
     HandOver {
-        /// The regency it leads.
+        /// The regency that the sender leads.
         regency: Regency,
-        /// Who is to lead instead.
+        /// The replica that is to lead next.
         to: ReplicaId,
     },
     /// All members consent to the rules of a later level. Replicas only.
     RaiseLevel {
-        /// Which.
+        /// The level to put in force.
         level: Level,
-        /// Their signatures, in the order of the view: see [`Level::consent`].
+        /// The members' signatures, in the order of the view: see [`Level::consent`].
         consents: Vec<Bytes>,
     },
 }
@@ -83,7 +83,7 @@ pub enum CommandError {
     /// Longer than any body may be.
     #[error("a body of {bytes} bytes is longer than {BODY_BYTES_MAX}")]
     TooLong {
-        /// Its length.
+        /// The length of the body.
         bytes: usize,
     },
     /// More commands than [`COMMANDS_MAX`].
@@ -92,26 +92,26 @@ pub enum CommandError {
     /// A block to open a channel with above [`CONFIG_BLOCK_BYTES_MAX`].
     #[error("a config block of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
     GenesisTooLong {
-        /// Its length.
+        /// The length of the block.
         bytes: usize,
     },
     /// A CONFIG envelope above [`CONFIG_BLOCK_BYTES_MAX`].
     #[error("a configuration of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
     ConfigTooLong {
-        /// Its length.
+        /// The length of the envelope.
         bytes: usize,
     },
     /// The bytes do not follow the format, or there are more envelopes than [`ENVELOPES_MAX`].
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// What stands for a channel cannot be one.
+    /// A channel name is invalid.
     #[error(transparent)]
     Channel(#[from] ChannelIdError),
 }
 
-/// The body that asks for these commands.
+/// Encodes commands as a request body.
 ///
-/// The caller keeps within [`crate::limits`]; a body beyond them is refused by everybody who decodes it.
+/// The caller must stay within [`crate::limits`]; every decoder rejects a body that exceeds them.
 #[must_use]
 pub fn encode(commands: &[Command]) -> Bytes {
     let mut writer = Writer::with_capacity(commands.iter().map(encoded_bytes).sum());
@@ -202,7 +202,7 @@ pub(crate) fn write_channel(writer: &mut Writer, channel: &ChannelId) {
 }
 
 pub(crate) fn read_channel(reader: &mut Reader) -> Result<ChannelId, CommandError> {
-    // Bytes that are no text turn into characters that no channel name may hold.
+    // Invalid UTF-8 becomes replacement characters, which no channel name may contain.
     Ok(ChannelId::new(&String::from_utf8_lossy(&reader.bytes()?))?)
 }
 
@@ -273,17 +273,17 @@ fn encoded_bytes(command: &Command) -> usize {
     }
 }
 
-/// What naming a channel with its sequence and counting its envelopes costs.
+/// The encoded size of the header of [`Command::Envelopes`]: tag, channel, sequence and count.
 pub(crate) fn group_bytes(channel: &ChannelId) -> usize {
     1 + LENGTH_BYTES + channel.as_str().len() + SEQUENCE_BYTES + LENGTH_BYTES
 }
 
-/// What a command for this configuration costs.
+/// The encoded size of [`Command::Config`].
 pub(crate) fn config_bytes(channel: &ChannelId, envelope: &Bytes) -> usize {
     1 + LENGTH_BYTES + channel.as_str().len() + SEQUENCE_BYTES + envelope_bytes(envelope)
 }
 
-/// What one envelope costs inside its group.
+/// The encoded size of one envelope inside its command.
 pub(crate) const fn envelope_bytes(envelope: &Bytes) -> usize {
     LENGTH_BYTES + envelope.len()
 }

@@ -1,7 +1,6 @@
-//! A block that configures a channel, and what the chain of the channel takes from it.
+//! Decoding of the config blocks that a chain depends on.
 //!
-//! Reading the same bytes gives the same verdict on every replica and at any time: no certificate is compared with a
-//! clock on the way.
+//! The same bytes give the same result on every replica and at any time: no certificate is compared with a clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +16,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::limits::CONFIG_BLOCK_BYTES_MAX;
 
-/// A marshalled config block, taken apart. Its parts share the memory of the bytes it was read from.
+/// A decoded config block. Its parts share the memory of the bytes it was read from.
 #[derive(Clone, Debug)]
 pub struct ConfigBlock {
     /// The block, byte for byte.
     pub encoded: Bytes,
-    /// Its header.
+    /// The decoded block header.
     pub header: BlockHeader,
-    /// The configuration it brings.
+    /// The channel configuration in the block.
     pub config: Arc<ChannelConfig>,
 }
 
@@ -34,7 +33,7 @@ pub enum ConfigBlockReject {
     /// Longer than any config block may be.
     #[error("a config block of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
     TooLong {
-        /// Its length.
+        /// The length of the block.
         bytes: usize,
     },
     /// The bytes are not a block.
@@ -43,13 +42,13 @@ pub enum ConfigBlockReject {
     /// The block has no header.
     #[error("the block has no header")]
     NoHeader,
-    /// The block does not bring a configuration that this service can order under.
+    /// The block holds no configuration that this service can order under.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The configuration is another channel's.
     #[error("the block configures the channel {named}")]
     OtherChannel {
-        /// The name in it.
+        /// The channel that the block configures.
         named: ChannelId,
     },
     /// A channel opens with block 0.
@@ -66,7 +65,7 @@ pub enum ConfigBlockReject {
     /// One envelope twice among those ordered last.
     #[error("an envelope is named twice among those ordered last")]
     OrderedTwice,
-    /// Block 0 follows nothing.
+    /// Block 0 has a previous hash.
     #[error("block 0 names a previous block")]
     PreviousHash,
     /// The header does not belong to the data.
@@ -83,8 +82,8 @@ impl ConfigBlock {
         Self::decode_known(encoded, |_| None)
     }
 
-    /// The same where some configurations are known by the digest of the envelope that brought them: reading the
-    /// certificates of many organisations takes longer than all else.
+    /// Like [`Self::decode`], but reuses a configuration that is known by the digest of its envelope. Parsing the
+    /// certificates of many organisations dominates the cost.
     pub(crate) fn decode_known(
         encoded: Bytes,
         known: impl FnOnce(&[u8; 32]) -> Option<Arc<ChannelConfig>>,
@@ -134,7 +133,7 @@ impl ConfigBlock {
 }
 
 /// A config block as the state of a group keeps it: marshalled, naming itself as the last config block, without
-/// signatures. These differ from node to node, everything else does not.
+/// signatures. Only the signatures differ from node to node.
 #[must_use]
 pub fn without_signatures(header: BlockHeader, data: Vec<Bytes>) -> Bytes {
     let metadata = block_metadata(header.number, Bytes::new(), Vec::new());
@@ -142,10 +141,10 @@ pub fn without_signatures(header: BlockHeader, data: Vec<Bytes>) -> Bytes {
     block.encode_to_vec().into()
 }
 
-/// May a config block be as long as this one?
+/// Checks the size limit of a config block.
 ///
 /// # Errors
-/// It may not.
+/// The block exceeds [`CONFIG_BLOCK_BYTES_MAX`].
 pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
     let bytes = encoded.len();
     if bytes > CONFIG_BLOCK_BYTES_MAX { Err(ConfigBlockReject::TooLong { bytes }) } else { Ok(()) }
@@ -153,8 +152,8 @@ pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
 
 /// How long a cut may stay open under this configuration.
 ///
-/// On a channel of type BFT Fabric looks at `RequestBatchMaxInterval` and not at `BatchTimeout`; whoever has set
-/// either expects not to wait longer, so the shorter one counts there (contract section 4).
+/// On a channel of type BFT, Fabric uses `RequestBatchMaxInterval` and ignores `BatchTimeout`. An operator may have set
+/// either as the longest wait, so the shorter one applies there (`docs/fabric-contract.md#block-cutting`).
 #[must_use]
 pub fn cut_timeout(config: &ChannelConfig) -> Duration {
     let timeout = config.batch_timeout();

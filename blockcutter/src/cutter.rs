@@ -1,15 +1,14 @@
-//! Where one block ends and the next begins: Fabric's cutting rules as one decision table.
+//! Fabric's block cutting rules as one decision table.
 //!
-//! The table is [`row`]. It follows section 4 of the Fabric contract with correction C.12. The cutter has no clock: a
-//! cut by time is an event like any other. Fabric's batch timer needs no state of its own here, because it runs exactly
-//! while a cut is open: it starts when a cut opens, and a cut that overflows leaves the next one open and the timer
-//! running.
+//! The table is [`row`]. It follows `docs/fabric-contract.md#block-cutting`. The cutter has no clock: a cut by time is
+//! an event like any other. Fabric's batch timer needs no state here, because it runs exactly while a cut is open: it
+//! starts when a cut opens, and an overflow leaves the next cut open and the timer running.
 //!
-//! Of the batch size, `max_message_count` completes a cut (zero acts as one), and `preferred_max_bytes` is what a cut of
-//! more than one entry stays within. `absolute_max_bytes` has no part here: it decides what is let in.
+//! `max_message_count` entries complete a cut (zero acts as one). A cut of more than one entry stays within
+//! `preferred_max_bytes`. `absolute_max_bytes` applies at admission, not here.
 //!
-//! Invariants: an event that adds an entry leaves fewer than `max_message_count` of them open, and `bytes` is the sum of
-//! the sizes of what is open.
+//! Invariants: an event that adds an entry leaves fewer than `max_message_count` entries open, and `bytes` is the sum
+//! of their sizes.
 
 use fabric_channel::BatchSize;
 
@@ -21,37 +20,38 @@ pub struct Cutter<T> {
     batch_size: BatchSize,
 }
 
-/// What one event completed: the data of so many blocks, in order; never an empty one. At most two.
+/// The data of the blocks that one event completed, in order: at most two blocks, none empty.
 pub type Cuts<T> = Vec<Vec<T>>;
 
-/// What can happen to a cut.
+/// An input of the cutter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// A normal envelope; its size is the length of its payload plus that of its signature.
     Envelope {
-        /// In bytes.
+        /// Payload plus signature, in bytes.
         size: u64,
     },
     /// A CONFIG envelope.
     Config,
-    /// The ordered wish to cut by time.
+    /// The batch timeout, as an ordered command.
     Timeout,
 }
 
-/// What is done about it. An empty cut is never cut, so "cut what is open" may do nothing.
+/// The cutter's reaction to an [`Arrival`]. Closing an empty cut does nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// Cut what is open; what arrived is a block of its own.
+    /// Close the open cut; the new entry becomes a block of its own.
     StandAlone,
-    /// Cut what is open; what arrived opens the next cut.
+    /// Close the open cut; the new entry opens the next one.
     CutThenJoin,
-    /// What arrived joins what is open.
+    /// Add the new entry to the open cut.
     Join,
-    /// Cut what is open; nothing arrived.
+    /// Close the open cut; there is no new entry.
     Cut,
 }
 
-/// The decision table. The first row that fits counts; whatever joins a cut and makes it `max_message_count` long completes it.
+/// The decision table. The first matching row applies. An entry that brings a cut to `max_message_count` also completes
+/// it.
 ///
 /// | arrives  | size              | open bytes + size | row           |
 /// |----------|-------------------|-------------------|---------------|
@@ -96,29 +96,29 @@ impl<T> Cutter<T> {
         self.apply(Arrival::Config, Some((0, item)))
     }
 
-    /// It is time to cut.
+    /// The batch timeout expired: closes the open cut.
     pub fn on_timeout(&mut self) -> Cuts<T> {
         self.apply(Arrival::Timeout, None)
     }
 
-    /// Other rules apply from the next event on; what is open stays as it is.
+    /// Applies another batch size from the next event on. The open cut is unchanged.
     pub fn set_batch_size(&mut self, batch_size: BatchSize) {
         self.batch_size = batch_size;
     }
 
-    /// What is open, in order.
+    /// The entries of the open cut, in order.
     #[must_use]
     pub fn open(&self) -> &[T] {
         &self.open
     }
 
-    /// The sizes of what is open, added up.
+    /// The total size of the open cut.
     #[must_use]
     pub const fn open_bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Is anything open? Fabric's batch timer runs exactly then.
+    /// Whether a cut is open. Fabric's batch timer runs exactly then.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.open.is_empty()
@@ -167,7 +167,7 @@ mod tests {
     }
     use Step::{Config, Envelope, Sizes, Timeout};
 
-    /// Runs steps, numbering what arrives from 0. Gives the cuts of each step, and what is open in the end.
+    /// Runs steps, numbering the entries from 0. Returns the cuts of each step and the final open cut.
     fn run(steps: &[Step]) -> (Vec<Cuts<usize>>, Vec<usize>) {
         let mut cutter = Cutter::new(SIZES);
         let mut next = 0;

@@ -1,4 +1,6 @@
-//! What a group forgets from [`crate::Level::FORGETTING`] on, so that its past neither fills its state nor refuses its future.
+//! Garbage collection of old channels, from [`crate::Level::FORGETTING`] on.
+//!
+//! Without it, past channels would fill a group's state and prevent new channels from opening.
 
 use std::cmp::Reverse;
 
@@ -13,18 +15,20 @@ use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::output::Output;
 
-/// All that stays of a channel that has moved: enough to keep it from opening again, to pass on what it leaves over, and to tell a member that comes
-/// late where its chain ends here.
+/// What remains of a channel that has moved. It keeps the channel from opening again, lets late envelopes be
+/// resubmitted, and tells a lagging member where the chain ends in this group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) opened_at: Tip,
     pub(crate) tip: Tip,
-    /// Of the configuration that gave it away.
+    /// The sequence of the configuration that moved the channel.
     pub(crate) sequence: u64,
 }
 
 impl Tombstone {
-    /// Without the last configuration nobody here can vouch for an envelope that names it. Under an earlier sequence the next group judges it at its turn.
+    /// Outputs late envelopes for resubmission. This group no longer has the last configuration, so it cannot validate
+    /// an envelope that names it. The sequence is lowered, which makes the next group validate the envelopes on
+    /// execution.
     pub(crate) fn leave_over(&self, channel: ChannelId, sequence: u64, given: Vec<Bytes>, out: &mut Vec<Output>) {
         let mut envelopes = Vec::new();
         for envelope in given {
@@ -40,7 +44,7 @@ impl Tombstone {
 }
 
 impl Ordering {
-    /// Leaves a tombstone of each channel that has moved.
+    /// Replaces each channel that has moved by a tombstone.
     pub(crate) fn forget_moved(&mut self) {
         self.chains.retain(|channel, chain| {
             if chain.is_moved {
@@ -51,8 +55,9 @@ impl Ordering {
         });
     }
 
-    /// A node serves [`CHANNELS_MAX`] channels at most, so beyond them administrators have removed some, which the group is not told. Those that have
-    /// been idle longest stay open and lose their de-duplication memory, which is nearly all that they cost.
+    /// A node serves at most [`CHANNELS_MAX`] channels. If the group has more, administrators have removed some, and
+    /// the group is not told which. The channels that have been idle longest stay open but lose their de-duplication
+    /// memory, which is nearly all of their cost.
     pub(crate) fn forget_idle(&mut self, now: InstanceId) {
         let is_idle =
             |chain: &Chain| !chain.cutter.is_open() && now.0.saturating_sub(chain.active_at.0) >= IDLE_INSTANCES_MIN;

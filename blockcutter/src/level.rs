@@ -1,31 +1,32 @@
-//! Levels: which rules a group computes its state by.
+//! Levels: versions of the rules by which a group computes its state.
 //!
-//! Members of different releases must compute the same state, so a new rule waits for an ordered command that raises the level. That command
-//! carries a signed consent of every member. Whoever has it can verify it, so all correct members judge it alike; and no faulty member can make one
-//! before every member has run a release that understands it. A consent cannot be taken back.
+//! Members of different releases must compute the same state, so a new rule takes effect only with an ordered command
+//! that raises the level. That command carries a signed consent of every member. Any replica can verify it, so all
+//! correct members reach the same result. A faulty member cannot build one before every member has run a release that
+//! supports the level. A consent cannot be withdrawn.
 //!
 //! | level | rules | snapshot format |
 //! |---|---|---|
 //! | 1 | those of the first release | 2 |
-//! | 2 | a group forgets channels that have moved, and no count of past channels or asks refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
+//! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 
 use bytes::Bytes;
 use fabric_channel::PublicKey;
 use mod_smart::{GroupId, ReplicaId, View};
 
-/// A set of rules. It only ever rises.
+/// A version of the rules. A group's level never decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u16);
 
 impl Level {
-    /// What every group begins with.
+    /// The level of a new group.
     pub const FIRST: Self = Self(1);
-    /// From here on a group forgets what is past.
+    /// From this level on a group garbage-collects old channels.
     pub const FORGETTING: Self = Self(2);
-    /// The last one that this release can execute.
+    /// The highest level that this release can execute.
     pub const HIGHEST: Self = Self::FORGETTING;
 
-    /// The highest known level that so many members name, or exceed, that one of them is correct.
+    /// The highest known level that `f + 1` members report or exceed, so that one of them is correct.
     pub fn vouched(view: &View, said: impl Fn(ReplicaId) -> Self) -> Self {
         let is_vouched = |level: &Self| view.is_any_correct(view.replicas().filter(|it| said(*it) >= *level).collect());
         (Self::FIRST.0..=Self::HIGHEST.0).map(Self).rfind(is_vouched).unwrap_or(Self::FIRST)
@@ -58,20 +59,20 @@ pub struct Members {
 }
 
 impl Members {
-    /// With their pinned keys in the order of the view.
+    /// `pins` are the members' pinned keys, in the order of the view.
     #[must_use]
     pub const fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
         Self { group, pins }
     }
 
-    /// Is this the member's consent to the level?
+    /// Whether `signature` is the member's consent to the level.
     #[must_use]
     pub fn consents(&self, member: ReplicaId, level: Level, signature: &[u8]) -> bool {
         let pin = self.pins.get(member.index());
         pin.is_some_and(|pin| pin.verify(&level.consent(self.group, member), signature).is_ok())
     }
 
-    /// Are these the consents of all, in their order?
+    /// Whether these are the consents of all members, in the order of the view.
     #[must_use]
     pub fn all_consent(&self, level: Level, signatures: &[Bytes]) -> bool {
         let is_given = |(member, signature): (u16, &Bytes)| self.consents(ReplicaId(member), level, signature);

@@ -2,10 +2,11 @@
 //!
 //! Every replica of an ordering group feeds the same bodies, in the same order, to an [`Ordering`] of its own and gets
 //! the same blocks. This crate therefore has no clock, no randomness, no I/O and no unordered map: a cut by time is an
-//! ordered command, and a body that makes no sense is skipped alike by everybody. Signing, storing and sending blocks is
-//! for others.
+//! ordered command, and every replica skips an invalid body in the same way. The caller signs, stores and sends the
+//! blocks.
 //!
-//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`], [`snapshot`], [`level`].
+//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`],
+//! [`snapshot`], [`level`].
 #![forbid(unsafe_code)]
 
 pub mod admission;

@@ -1,7 +1,7 @@
 //! Every bound of this crate, in one place.
 //!
-//! Bodies of requests come from clients, so each number here is also a bound on what one of them can make every replica
-//! hold. Channels open by the wish of a quorum of administrators alone.
+//! Request bodies come from clients, so each number also bounds the memory that one client can use at every replica.
+//! Only a quorum of administrators can open a channel.
 
 /// Most bytes of one request body. Leaves room for the largest envelope that Fabric's own 100 MiB messages can carry.
 pub const BODY_BYTES_MAX: usize = 104 << 20;
@@ -15,13 +15,15 @@ pub const ENVELOPES_MAX: usize = 4096;
 /// Most bytes of the genesis block a channel may be opened with, and of a config block kept in the state.
 pub const CONFIG_BLOCK_BYTES_MAX: usize = 4 << 20;
 
-/// Most channels that an ordering group opens at level 1. Later, how many keep their de-duplication memory when another opens.
+/// At level 1, most channels that a group opens. From level 2 on, how many keep their de-duplication memory when
+/// another one opens.
 pub const CHANNELS_MAX: usize = 1000;
 
-/// For so many instances after its last block a channel keeps that memory in any case: its clients may still be sending again.
+/// A channel keeps its de-duplication memory for at least this many instances after its last block, because clients may
+/// still resend.
 pub const IDLE_INSTANCES_MIN: u64 = 10_000;
 
-/// Most channels that one replica can ask to open at the same time, beside those that are open.
+/// Most outstanding votes of one replica for channels that are not open yet.
 pub const ASKS_PER_REPLICA_MAX: usize = CHANNELS_MAX;
 
 /// How many of the last ordered envelopes of a channel are remembered, so that a repeat is left out.

@@ -1,8 +1,9 @@
-//! How a channel begins in a group: with its genesis block, or at the tip of a chain that others ordered so far.
+//! How a channel begins in a group: with its genesis block, or at the tip of an existing chain.
 //!
-//! The second way is how a channel comes to the group of its new consenters (protocol.md, Succession). All that goes along is
-//! a function of the chain: its last config block, its tip, and the digests of the envelopes ordered last. So every member
-//! that holds the chain asks for the same thing, whether it was among those who ordered it or not.
+//! The second way moves a channel to the group of its new consenters (`PROTOCOL.md#normal-phase`, "Succession").
+//! Everything that is transferred is a function of the chain: its last config block, its tip, and the digests of the
+//! last ordered envelopes. So every member that holds the chain casts the same vote, whether or not it was in the old
+//! group.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -14,14 +15,14 @@ use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::Output;
 
-/// What a replica asks for.
+/// The content of a vote to open a channel.
 #[derive(Clone, Debug)]
 pub(crate) enum Way {
     Genesis(Bytes),
     AtTip { config_block: Bytes, tip: Tip, ordered: Vec<EnvelopeDigest> },
 }
 
-/// What a replica asks for, read. Keeps nothing of the memory of the body that brought it.
+/// The decoded content of such a vote. Shares no memory with the request body.
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
     block: ConfigBlock,
@@ -30,7 +31,7 @@ pub(crate) struct Opening {
 }
 
 impl Way {
-    /// What replicas have to agree on.
+    /// The digest that the votes of a quorum must agree on.
     pub(crate) fn digest(&self) -> GenesisDigest {
         match self {
             Self::Genesis(genesis) => genesis_digest(genesis),
@@ -93,7 +94,7 @@ impl Opening {
         }
     }
 
-    /// The chain that begins so, and what is to be told of it.
+    /// The new chain, with the output that announces it.
     pub(crate) fn open(self) -> (Chain, Output) {
         let Self { block, at_tip } = self;
         let (channel, config) = (block.config.channel_id().clone(), block.config.clone());

@@ -1,8 +1,8 @@
-//! The de-duplication memory of one channel: which envelopes were ordered lately.
+//! The de-duplication memory of one channel: its most recently ordered envelopes.
 //!
-//! A client's gateway may send one envelope through several frontends, and each of them has it ordered; only the first
-//! becomes part of the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes and
-//! forgets the oldest first, so it is replicated state of bounded size and the same on every replica.
+//! A client's gateway may send one envelope through several frontends, and each of them submits it; only the first copy
+//! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes and evicts the
+//! oldest first. So it is replicated state of bounded size, equal on every replica.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,20 +15,20 @@ pub type EnvelopeDigest = [u8; 32];
 #[derive(Clone, Debug, Default)]
 pub struct OrderedDigests {
     digests: VecDeque<EnvelopeDigest>,
-    /// The ticket of the oldest; those behind it have the following ones.
+    /// The ticket (running number) of the oldest digest; later digests have the following ones.
     oldest: u32,
     index: Index,
 }
 
 impl OrderedDigests {
-    /// Was this envelope ordered lately?
+    /// Whether this envelope was ordered recently.
     #[must_use]
     pub fn contains(&self, digest: &EnvelopeDigest) -> bool {
         let mut candidates = self.index.candidates(digest);
         candidates.any(|ticket| self.digest(ticket) == Some(digest)) || self.index.crowded.contains(digest)
     }
 
-    /// Remembers an envelope; says whether it was new. One that is known keeps its age.
+    /// Adds a digest and returns whether it was new. A known digest keeps its age.
     pub fn insert(&mut self, digest: EnvelopeDigest) -> bool {
         if self.contains(&digest) {
             return false;
@@ -68,7 +68,7 @@ impl OrderedDigests {
     }
 }
 
-/// Where they are in memory is of no account.
+/// Compares the digests only; the layout of the index does not matter.
 impl PartialEq for OrderedDigests {
     fn eq(&self, other: &Self) -> bool {
         self.digests == other.digests
@@ -77,11 +77,11 @@ impl PartialEq for OrderedDigests {
 
 impl Eq for OrderedDigests {}
 
-/// Finds the tickets of digests. It is asked several times for every envelope, so a question should cost one access to memory: two
-/// cache lines that hold sixteen entries, half of which are in use on average.
+/// A hash index from digests to tickets. It is queried several times for every envelope, so a lookup should cost one
+/// memory access: two cache lines that hold sixteen entries, half of which are in use on average.
 ///
-/// Whoever orders envelopes chooses their digests, as far as computing many of them goes. What finds its bucket full is kept in a
-/// tree, so digests that all begin alike make a tree of them and nothing worse.
+/// A malicious client can grind digests that collide. A digest whose bucket is full goes into a tree, so the worst case
+/// is a tree lookup.
 #[derive(Clone, Debug, Default)]
 struct Index {
     /// A power of two of them, or none.
@@ -99,7 +99,7 @@ struct Bucket {
 }
 
 impl Index {
-    /// With so many it wants to be larger.
+    /// The number of digests at which the index grows.
     fn digests_usual(&self) -> usize {
         self.buckets.len() * BUCKET_ENTRIES / 2
     }
@@ -157,7 +157,7 @@ fn word(digest: &EnvelopeDigest, number: usize) -> u32 {
 
 const BUCKET_ENTRIES: usize = 16;
 
-/// A channel that orders little needs little.
+/// The initial size, small so that a quiet channel uses little memory.
 const BUCKETS_MIN: usize = 64;
 
 #[cfg(test)]
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(ordered.iter().len(), ORDERED_DIGESTS_MAX);
     }
 
-    /// The digests of a generator whose numbers come in no order.
+    /// Pseudo-random digests.
     fn scattered(count: u64) -> impl Iterator<Item = EnvelopeDigest> {
         let mut state = 7_u64;
         (0..count).map(move |_| {
@@ -197,7 +197,7 @@ mod tests {
         })
     }
 
-    /// What it does, slowly.
+    /// Compares the memory with a reference model made of a set and a queue.
     fn check(digests: impl Iterator<Item = EnvelopeDigest>) {
         let (mut ordered, mut expected, mut set) = (OrderedDigests::default(), VecDeque::new(), BTreeSet::new());
         for digest in digests {
@@ -221,7 +221,7 @@ mod tests {
         let repeats = || scattered(5 * ORDERED_DIGESTS_MAX as u64 / 2);
         check(repeats());
         check(repeats().zip(repeats()).flat_map(|(one, other)| [one, other]));
-        // What was forgotten comes again.
+        // Evicted digests are inserted again.
         check(repeats().chain(repeats()));
     }
 

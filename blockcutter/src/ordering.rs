@@ -1,11 +1,11 @@
 //! The ordering application: all channels of one ordering group.
 //!
-//! It is total: whatever body is ordered, [`Ordering::apply`] does the same on every replica and never fails. Nothing in
-//! here looks at which replica it runs on.
+//! It is total: for any ordered body, [`Ordering::apply`] does the same on every replica and never fails. Nothing here
+//! depends on which replica runs it.
 //!
-//! A channel opens when a quorum asks for one genesis block, or for one tip of a chain that others ordered so far, and ends
-//! here with a config block that gives it to other nodes; a cut by time is made when so many replicas ask that one of
-//! them is correct (protocol.md, Actors and groups, and Normal phase).
+//! A channel opens when a quorum votes for one genesis block, or for one tip of a chain that other nodes ordered so
+//! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
+//! replicas vote for it (`PROTOCOL.md#actors`, `PROTOCOL.md#normal-phase`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,11 +37,11 @@ pub struct Ordering {
 /// The part of a chain that one group has ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch {
-    /// The block after which it begins.
+    /// The block after which the group began to order.
     pub opened_at: Tip,
-    /// Its last block.
+    /// The last block that the group cut.
     pub tip: Tip,
-    /// Did that give the channel to other nodes?
+    /// Whether that block moved the channel to other nodes.
     pub is_moved: bool,
 }
 
@@ -58,7 +58,7 @@ impl Ordering {
         }
     }
 
-    /// Does what a request of `client` asks for that was ordered by instance `at`, and appends what came of it to `out`.
+    /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
         let commands = match command::decode(body.clone()) {
             Ok(commands) => commands,
@@ -69,7 +69,7 @@ impl Ordering {
         }
     }
 
-    /// Among whom it orders.
+    /// The membership of the group.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
@@ -92,20 +92,20 @@ impl Ordering {
         self.chains.iter().map(|(channel, chain)| (channel.clone(), Arc::clone(&chain.config))).collect()
     }
 
-    /// By which rules it orders.
+    /// The level in force.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.level
     }
 
-    /// What bodies are judged by in this state.
+    /// What request bodies are validated against in this state.
     #[must_use]
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
         Rules { configurations: Arc::new(self.configurations()), moved, level: self.level }
     }
 
-    /// What it has ordered of a channel that is open or has moved.
+    /// The part of the chain that this group ordered, for a channel that is open or has moved.
     #[must_use]
     pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
         if let Some(&Chain { opened_at, tip, is_moved, .. }) = self.chains.get(channel) {
@@ -120,13 +120,13 @@ impl Ordering {
         Some(self.stretch(channel)?.tip)
     }
 
-    /// What is open in a channel, if anything is.
+    /// The open cut of a channel, if there is one.
     #[must_use]
     pub fn open_cut(&self, channel: &ChannelId) -> Option<OpenCut> {
         self.chain(channel)?.open_cut()
     }
 
-    /// Who has asked for which channel that is not open yet, by channel and replica.
+    /// The votes for channels that are not open yet, sorted by channel and replica.
     pub fn asks(&self) -> impl Iterator<Item = OpeningAsk> {
         self.asks.iter()
     }
@@ -204,7 +204,7 @@ impl Ordering {
         if !left_over.is_empty() {
             return out.push(Output::LeftOver { channel, sequence, envelopes: left_over });
         }
-        // Only what is still open in the end is worth a timer.
+        // Only a cut that is still open after the last envelope needs a timer.
         let Some(open) = chain.open_cut() else { return };
         if open_before.is_none_or(|before| before.number != open.number) {
             out.push(Output::CutOpened { channel, number: open.number, timeout: open.timeout });
@@ -268,7 +268,7 @@ impl Ordering {
         }
     }
 
-    /// Notes an ask. Gives what it asks for once a quorum does.
+    /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
     fn ask(&mut self, channel: &ChannelId, replica: ReplicaId, way: Way) -> Result<Option<Opening>, SkipReason> {
         let ask = OpeningAsk { channel: channel.clone(), replica, genesis: way.digest() };
         if self.asks.contains(&ask) {
@@ -298,14 +298,15 @@ impl Ordering {
         out.push(opened);
     }
 
-    /// A correct member has verified the consents before it voted. Every member asks, and the first one counts.
+    /// A correct member verified the consents before it voted. Every member submits the command; the first one takes
+    /// effect.
     fn on_raise(&mut self, at: InstanceId, level: Level, out: &mut Vec<Output>) {
         if level > Level::HIGHEST {
             return out.push(Output::LevelUnknown(level));
         }
         if level > self.level {
             self.level = level;
-            // A member that was restored from a snapshot of level 1 does not know it.
+            // A member that was restored from a level 1 snapshot lacks `active_at`, so all members reset it.
             self.chains.values_mut().for_each(|chain| chain.active_at = at);
             self.forget_moved();
             out.push(Output::LevelRaised(level));

@@ -1,4 +1,4 @@
-//! What comes out of the ordering application, in order.
+//! The outputs of the ordering application.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,21 +15,21 @@ use crate::command::CommandError;
 use crate::config_block::ConfigBlockReject;
 use crate::level::Level;
 
-/// What a command has led to.
+/// One result of executing a command.
 #[derive(Clone, Debug)]
 pub enum Output {
     /// A channel is open: its envelopes are ordered from now on.
     Opened {
-        /// Which.
+        /// The channel that opened.
         channel: ChannelId,
-        /// Its block 0, byte for byte as the replicas asked for it.
+        /// Its block 0, byte for byte as the replicas voted for it.
         genesis: Bytes,
-        /// What the block configures.
+        /// The configuration in that block.
         config: Arc<ChannelConfig>,
     },
     /// A channel that others ordered before is ordered here from now on.
     TakenUp {
-        /// Which.
+        /// The channel that this group continues.
         channel: ChannelId,
         /// Its last block so far.
         tip: Tip,
@@ -38,57 +38,58 @@ pub enum Output {
     },
     /// The next block of a chain.
     Block(CutBlock),
-    /// The block before this brought another configuration, which is in force from now on.
+    /// The preceding block was a config block; its configuration is in force from now on.
     Configured {
-        /// Whose.
+        /// The reconfigured channel.
         channel: ChannelId,
-        /// The configuration.
+        /// The new configuration.
         config: Arc<ChannelConfig>,
     },
-    /// The block before this gave the channel to other nodes. It is the last one here.
+    /// The preceding block moved the channel to other nodes. It is the last block in this group.
     Moved {
-        /// Which.
+        /// The channel that moved.
         channel: ChannelId,
-        /// That block.
+        /// The config block that moved it.
         tip: Tip,
     },
-    /// Envelopes of a channel that has moved: they were promised an order, so they are to be passed on to the nodes that
+    /// Envelopes of a channel that has moved. They were acknowledged, so they must be resubmitted to the nodes that
     /// order it now.
     LeftOver {
-        /// Which.
+        /// The channel that moved.
         channel: ChannelId,
         /// The config sequence under which they were admitted.
         sequence: u64,
-        /// In this order.
+        /// The marshalled envelopes, in the order in which to resubmit them.
         envelopes: Vec<Bytes>,
     },
-    /// A cut came into being, or what is open is to become the next number. A replica starts a timer for this number and
-    /// asks for the cut if the number is still open when the timer fires.
+    /// A cut opened, or the open cut now has the next block number. A replica starts a timer for this number, and votes
+    /// to cut if the number is still open when the timer fires.
     CutOpened {
-        /// Whose.
+        /// The channel of the cut.
         channel: ChannelId,
         /// The block that the cut will become.
         number: u64,
         /// How long the cut may stay open.
         timeout: Duration,
     },
-    /// The leader of this regency gives the lead to another replica, who has it from the group: see
+    /// The leader of this regency transfers leadership to another replica. The host passes this on as
     /// [`mod_smart::Event::HandOver`].
     HandOver {
-        /// The regency that it leads.
+        /// The regency whose leader submitted the command.
         regency: Regency,
-        /// Who is to lead instead.
+        /// The replica that is to lead next.
         to: ReplicaId,
     },
     /// The rules of this level are in force from the next command on.
     LevelRaised(Level),
-    /// The group goes on by rules that this release does not have. Whatever comes out after this is not what the others compute: the replica must stop.
+    /// The group raised its level beyond what this release supports. Later outputs differ from those of the other
+    /// replicas, so this replica must stop.
     LevelUnknown(Level),
     /// A command, or one envelope of it, had no effect.
     Skipped {
-        /// The channel it was for; none if it was for none, or the body could not be read.
+        /// The channel of the command; `None` if it names none or the body is malformed.
         channel: Option<ChannelId>,
-        /// Why.
+        /// Why it was skipped.
         reason: SkipReason,
     },
 }
@@ -96,26 +97,26 @@ pub enum Output {
 /// A block that lacks only its signatures. Equal on every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CutBlock {
-    /// Which chain it belongs to.
+    /// The channel whose chain it extends.
     pub channel: ChannelId,
     /// Number, previous hash, data hash.
     pub header: BlockHeader,
     /// The hash of the header, which the next block will name.
     pub header_hash: [u8; 32],
-    /// The envelopes, never none.
+    /// The marshalled envelopes, at least one.
     pub data: Vec<Bytes>,
-    /// What signatures cover beside the header: a marshalled `OrdererBlockMetadata` that names the last config block and the
-    /// instance. It follows from the ordered commands alone.
+    /// A marshalled `OrdererBlockMetadata` that names the last config block and the instance. Signatures cover it
+    /// together with the header. It depends only on the ordered commands.
     pub metadata_value: Bytes,
     /// The number of the channel's last config block; its own if it is one.
     pub last_config: u64,
     /// The instance that completed it.
     pub ordered_by: InstanceId,
-    /// Does it hold one CONFIG envelope?
+    /// Whether the block holds a CONFIG envelope, as its only entry.
     pub is_config: bool,
 }
 
-/// Why something ordered has no effect. Every replica skips it for the same reason.
+/// Why an ordered command or envelope has no effect. Every replica skips it for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SkipReason {
     /// The body is not a list of commands.
@@ -127,7 +128,7 @@ pub enum SkipReason {
     /// Nothing is ordered in this channel yet.
     #[error("the channel is not open")]
     ChannelNotOpen,
-    /// The envelope may not stand in a block.
+    /// The envelope failed validation.
     #[error(transparent)]
     Envelope(#[from] EnvelopeReject),
     /// The envelope is above the channel's `absolute_max_bytes`.
@@ -138,18 +139,18 @@ pub enum SkipReason {
         /// The channel's limit.
         size_max: u32,
     },
-    /// The envelope was ordered lately.
+    /// The envelope is in the de-duplication memory.
     #[error("the envelope has been ordered already")]
     Duplicate,
-    /// A configuration that leads on from another one than that in force: another was ordered before it.
+    /// A config update that is based on an outdated sequence: another update was ordered first.
     #[error("it leads on from config sequence {found}, {current} is in force")]
     OtherSequence {
         /// The sequence in force.
         current: u64,
-        /// The one that it names.
+        /// The sequence that the command names.
         found: u64,
     },
-    /// A wish to cut a block that is not open: it was cut in the meantime, or nothing waits.
+    /// A time-to-cut vote for a block that is not open: it was cut in the meantime, or no envelope is waiting.
     #[error("block {0} is not open")]
     NotOpenCut(u64),
     /// The block cannot configure the channel.
@@ -164,7 +165,7 @@ pub enum SkipReason {
     /// Other nodes order the channel now.
     #[error("the channel has moved to other ordering nodes")]
     Moved,
-    /// The replica has asked for too many channels that did not open.
+    /// The replica has too many outstanding votes to open channels.
     #[error("too many channels asked for by one replica")]
     TooManyAsks,
     /// The group orders as many channels as it can.

@@ -1,13 +1,15 @@
-//! Numbers that are protocol: members that differ in one of them compute different states, or accuse a correct leader.
+//! The parameters that all members of a group must share.
 //!
-//! A built-in one changes only with a new [`crate::Level`], and under a new name here. Members compare the names that both know. The settings that make
-//! up a group's id, such as the window, are compared by that id.
+//! Members that differ in one of them compute different states, or suspect a correct leader.
+//!
+//! A built-in parameter changes only with a new [`crate::Level`], and under a new name here. Members compare the names
+//! that both know. Settings that are hashed into the group's id, such as the window, are compared through that id.
 
 use mod_smart::{Limits, limits as core};
 
 use crate::limits;
 
-/// Those that no operator sets, by name.
+/// The parameters that no operator can set, by name.
 #[must_use]
 pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
     vec![
@@ -30,7 +32,7 @@ pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
     ]
 }
 
-/// All that must be equal among the members of a group.
+/// All parameters that must be equal among the members of a group.
 #[must_use]
 pub fn of_members(group: &Limits) -> Vec<(&'static str, u64)> {
     [built_in(group), vec![("checkpoint_interval", group.checkpoint_interval)]].concat()

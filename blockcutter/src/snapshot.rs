@@ -1,10 +1,10 @@
-//! The bytes of the ordering state: what a checkpoint digests and a replica that fell behind is given.
+//! The snapshot format of the ordering state, for checkpoints.
 //!
-//! Equal states have equal bytes, and only bytes that a state would be written as are read. What follows from a config
-//! block (batch size, timeout, sequence) and from an envelope (its size) is not written but derived again.
+//! The encoding is canonical: equal states have equal bytes, and the decoder accepts no other bytes. Values that follow
+//! from a config block (batch size, timeout, sequence) or from an envelope (its size) are not stored but derived again.
 //!
-//! The digest of a snapshot is vouched for by a quorum before the snapshot is read, so the checks here guard against our
-//! own mistakes and against bytes handed in by accident; they still never panic.
+//! A quorum has signed the digest of a snapshot before it is decoded. So the checks here guard against bugs and against
+//! bytes passed in by accident. They still never panic.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -47,12 +47,12 @@ pub enum RestoreError {
     /// The config block of a channel cannot be read.
     #[error("config block in the snapshot: {0}")]
     ConfigBlock(Box<ConfigBlockReject>),
-    /// An envelope in an open cut may not stand in a block.
+    /// An envelope in an open cut fails validation.
     #[error("open cut of channel {channel}: {reject}")]
     Envelope {
-        /// Whose cut.
+        /// The channel of the cut.
         channel: ChannelId,
-        /// What is wrong with it.
+        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
     /// The parts do not fit each other.
@@ -84,7 +84,7 @@ impl Ordering {
         writer.finish()
     }
 
-    /// The state that [`Ordering::snapshot`] wrote as these bytes. Keeps nothing of their memory.
+    /// Decodes a state that [`Ordering::snapshot`] wrote. Shares no memory with the bytes.
     ///
     /// # Errors
     /// The bytes are no state of this group.
@@ -92,8 +92,9 @@ impl Ordering {
         Self::new(view).successor(snapshot)
     }
 
-    /// Another state of the same group, as [`Ordering::restore`] reads it. A channel whose config block is the one that it has
-    /// in this state is not configured anew: reading the certificates of many organisations takes longer than all else.
+    /// Decodes another state of the same group, like [`Ordering::restore`]. Reuses the parsed configuration of every
+    /// channel whose config block is unchanged, because parsing the certificates of many organisations dominates the
+    /// cost.
     ///
     /// # Errors
     /// The bytes are no state of this group.
@@ -116,7 +117,7 @@ impl Ordering {
             read_past(&mut reader, &mut ordering)?;
         }
         reader.finish()?;
-        // One state has one spelling. This also finds channels and asks that are out of order or named twice.
+        // Enforces the canonical encoding. This also finds channels and votes that are out of order or repeated.
         if ordering.snapshot() != snapshot {
             return Err(RestoreError::Contradiction("its parts are not in their order"));
         }
@@ -141,7 +142,7 @@ fn write_chain(writer: &mut Writer, chain: &Chain) {
     writer.u8(u8::from(chain.is_moved));
 }
 
-/// What [`Level::FORGETTING`] adds behind all that level 1 writes.
+/// Writes the fields that [`Level::FORGETTING`] appends to the format of level 1.
 fn write_past(writer: &mut Writer, ordering: &Ordering) {
     ordering.chains.values().for_each(|chain| writer.u64(chain.active_at.0));
     writer.count(ordering.tombstones.len());
@@ -207,7 +208,7 @@ fn read_chain(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreEr
     Ok(chain)
 }
 
-/// The chain as its config block makes it, with nothing after that block.
+/// Reads the config block and returns a chain that holds only its configuration.
 fn read_configured(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreError> {
     let encoded = reader.bytes()?;
     Ok(match before.chains.values().find(|known| known.config_block == encoded) {
@@ -269,7 +270,7 @@ fn read_asks(reader: &mut Reader, ordering: &Ordering) -> Result<OpeningAsks, Re
     Ok(asks)
 }
 
-/// A count whose members are read one by one, so that nothing is allocated for those that are not there.
+/// Reads a count. The caller reads the items one by one, so a false count allocates nothing.
 fn read_count(reader: &mut Reader, count_max: usize) -> Result<usize, CodecError> {
     let count = reader.u32()? as usize;
     if count > count_max { Err(CodecError::Count(count as u64)) } else { Ok(count) }
@@ -281,12 +282,12 @@ impl From<ConfigBlockReject> for RestoreError {
     }
 }
 
-/// Each level has a format of its own, which so tells the level.
+/// Each level has its own format number, which therefore identifies the level.
 const fn format_of(level: Level) -> u16 {
     level.0 + 1
 }
 
-/// A length.
+/// The size of a length prefix.
 const LENGTH_BYTES: usize = 4;
 
 #[cfg(test)]

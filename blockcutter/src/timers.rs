@@ -1,7 +1,8 @@
 //! The local timers of open cuts.
 //!
-//! A timer changes nothing by itself: when it fires, the replica asks for the cut with an ordered command. It fires again,
-//! because the command may be lost, and ever later, because it may only be waiting behind those of others.
+//! A timer changes no state: when it fires, the replica submits a time-to-cut vote as an ordered command. The timer
+//! repeats, because the command may be lost. It backs off exponentially, because the command may only be queued behind
+//! others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,12 +21,12 @@ struct CutTimer {
     at: Time,
     /// The block that the cut will become.
     number: u64,
-    /// How long after that it fires again.
+    /// The delay until the firing after `at`.
     repeat: Duration,
 }
 
 impl CutTimers {
-    /// Timers for all cuts that are open in this state: each gets its whole time again.
+    /// Timers for all cuts that are open in this state. Each restarts with its full timeout.
     #[must_use]
     pub fn of(ordering: &Ordering, now: Time) -> Self {
         let mut timers = Self::default();
@@ -48,7 +49,7 @@ impl CutTimers {
         self.0.values().map(|timer| timer.at).min()
     }
 
-    /// The cuts that are still open though their time is over: they are to be asked for.
+    /// The cuts that are still open after their timeout. The caller submits a time-to-cut vote for each.
     pub fn take_expired(&mut self, now: Time, ordering: &Ordering) -> Vec<(ChannelId, u64)> {
         let mut expired = Vec::new();
         self.0.retain(|channel, timer| {
@@ -63,7 +64,7 @@ impl CutTimers {
 }
 
 impl CutTimer {
-    /// Is it time? Then it is again after twice as long.
+    /// Whether the timer is due. If so, it is rescheduled and its delay doubles.
     fn fires(&mut self, now: Time) -> bool {
         if now < self.at {
             return false;

@@ -1,40 +1,43 @@
-//! How much one other replica is given in an interval. A question is some bytes long and its answer may have megabytes, and each can
-//! look as if the answer to the one before had come.
+//! A rate limit on what one other replica is sent.
+//!
+//! A request has a few bytes and its reply may have megabytes. A faulty replica can also make each request look as if
+//! the previous reply had arrived.
 
 use std::time::Duration;
 
 use crate::id::Time;
 
-/// What it was given in the interval that runs, and since when that does.
+/// The start of the current interval and the amount used in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Allowance(Option<(Time, usize)>);
 
 impl Allowance {
-    /// How much more may it be given, of so much in an interval?
+    /// How much remains of a limit of `most` per interval.
     pub fn left(&mut self, now: Time, interval: Duration, most: usize) -> usize {
         let (since, amount) = self.0.filter(|(since, _)| now < since.after(interval)).unwrap_or((now, 0));
         self.0 = Some((since, amount));
         most.saturating_sub(amount)
     }
 
-    /// It was given so much.
+    /// Counts this amount as used.
     pub const fn add(&mut self, amount: usize) {
         self.settle(0, amount);
     }
 
-    /// May it be given one more, of so many in an interval? Then it counts.
+    /// Takes one unit of a limit of `most` per interval. Returns whether one was left.
     pub fn take_one(&mut self, now: Time, interval: Duration, most: usize) -> bool {
         self.reserve(now, interval, most, 1).is_some()
     }
 
-    /// How long may the next answer be, of so many bytes at most? They count as given until [`Self::settle`] says what it came to.
+    /// Reserves up to `answer` bytes for the next reply and returns how many. They count as used until [`Self::settle`]
+    /// gives the real size.
     pub fn reserve(&mut self, now: Time, interval: Duration, most: usize, answer: usize) -> Option<usize> {
         let reserved = self.left(now, interval, most).min(answer);
         self.add(reserved);
         (reserved > 0).then_some(reserved)
     }
 
-    /// The answer for which so much was reserved has so many bytes.
+    /// Replaces a reservation by the real size of the reply.
     pub const fn settle(&mut self, reserved: usize, bytes: usize) {
         if let Some((_, given)) = &mut self.0 {
             *given = given.saturating_sub(reserved).saturating_add(bytes);

@@ -1,5 +1,6 @@
-//! Votes, and the quorums of them that convince a third party: the WRITE certificate and the proof of a decision
-//! (*External Provability*, thesis 3.5.2).
+//! Quorum certificates: sets of signed votes that a third party can verify.
+//!
+//! There are two: the WRITE certificate and the proof of a decision (*External Provability*, thesis 3.5.2).
 
 use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Digest, Epoch, GroupId, InstanceId, ReplicaId};
@@ -9,31 +10,31 @@ use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 /// The two votes of VP-Consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VoteKind {
-    /// "I saw this digest proposed and hold its bodies durably."
+    /// The voter received a proposal with this digest and has its bodies on disk (PBFT: prepare).
     Write,
-    /// "A quorum wrote it."
+    /// The voter holds a WRITE certificate for this digest (PBFT: commit).
     Accept,
 }
 
-/// What a vote says.
+/// The signed content of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vote {
-    /// WRITE or ACCEPT.
+    /// Whether it is a WRITE or an ACCEPT.
     pub kind: VoteKind,
-    /// In which instance.
+    /// The consensus instance voted in.
     pub instance: InstanceId,
-    /// In which epoch of it.
+    /// The epoch of that instance.
     pub epoch: Epoch,
-    /// For which batch.
+    /// The digest of the batch voted for.
     pub digest: Digest,
 }
 
-/// A vote under the vote key of the replica that cast it.
+/// A vote signed with the voter's vote key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedVote {
-    /// What it says.
+    /// The content that the signature covers.
     pub vote: Vote,
-    /// Who says it.
+    /// The replica that signed.
     pub voter: ReplicaId,
     /// The voter's signature.
     pub signature: Signature,
@@ -90,8 +91,8 @@ impl SignedVote {
     }
 }
 
-/// A quorum of WRITEs for one (instance, epoch, digest). Binds the instance for every later regency. Where replicas only
-/// crash it holds no vote: the word of whoever shows it is enough.
+/// A quorum of WRITEs for one (instance, epoch, digest). Binds the instance in every later regency. In crash-only mode
+/// it holds no votes, because the replica that presents it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteCertificate(Votes);
 
@@ -114,8 +115,8 @@ impl Votes {
         Self { instance, epoch, digest, signatures }
     }
 
-    /// Distinct voters only: a signature shown twice weighs once, and one bad signature spoils the set, because a
-    /// correct replica never puts one in. How many votes of its kind are enough is for the view to say.
+    /// Counts distinct voters only, so a repeated signature counts once. One invalid signature rejects the whole set,
+    /// because a correct replica never includes one. The view defines the threshold for each kind.
     fn verify(&self, kind: VoteKind, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         let vote = Vote { kind, instance: self.instance, epoch: self.epoch, digest: self.digest };
         let mut voters = Voters::NONE;
@@ -151,13 +152,13 @@ impl Votes {
 macro_rules! certificate {
     ($name:ident, $kind:expr) => {
         impl $name {
-            /// Puts equal votes together; the caller knows that they are valid, equal and a quorum.
+            /// Combines votes. The caller guarantees that they are valid, equal and a quorum.
             #[must_use]
             pub(crate) fn collect(instance: InstanceId, epoch: Epoch, digest: Digest, votes: &[SignedVote]) -> Self {
                 Self(Votes::collect(instance, epoch, digest, votes))
             }
 
-            /// The instance it is about.
+            /// The instance that the votes are for.
             #[must_use]
             pub const fn instance(&self) -> InstanceId {
                 self.0.instance
@@ -169,13 +170,13 @@ macro_rules! certificate {
                 self.0.epoch
             }
 
-            /// The batch it is for.
+            /// The digest of the batch voted for.
             #[must_use]
             pub const fn digest(&self) -> Digest {
                 self.0.digest
             }
 
-            /// Who voted.
+            /// The replicas whose votes it holds.
             #[must_use]
             pub fn voters(&self) -> Voters {
                 self.0.signatures.iter().map(|(voter, _)| *voter).collect()
@@ -184,7 +185,7 @@ macro_rules! certificate {
             /// Checks every signature and the quorum.
             ///
             /// # Errors
-            /// A wrong signature, a voter who is no member, or too little weight.
+            /// A wrong signature, a voter that is no member, or too little weight.
             pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
                 self.0.verify($kind, view, keyring)
             }

@@ -1,8 +1,8 @@
-//! Checkpoints: the state after an instance, signed by a quorum, and the chunks it is given away in.
+//! Checkpoints: the state after an instance, signed by a quorum.
 //!
-//! The *state* is the core's windows and the application's snapshot as one byte string. Its digest is the digest of its
-//! [`Manifest`]: the digests of its chunks. So a joiner that holds a [`StableCheckpoint`] and a manifest can take every
-//! chunk from another replica and check it alone.
+//! The *state* is the core's session windows and the application's snapshot as one byte string. It is transferred in
+//! chunks. Its digest is the digest of its [`Manifest`], which lists the digests of the chunks. So a replica that holds
+//! a [`StableCheckpoint`] and a manifest can fetch each chunk from a different replica and verify it separately.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -13,7 +13,7 @@ use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 use crate::quorum::{REPLICAS_MAX, View, Voters};
 use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 
-/// "After this instance my state has this digest."
+/// A replica's claim that its state after an instance has this digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CheckpointVote {
     /// The instance after which the state was taken.
@@ -22,12 +22,12 @@ pub struct CheckpointVote {
     pub digest: Digest,
 }
 
-/// A checkpoint vote under the vote key of its sender.
+/// A checkpoint vote signed with the sender's vote key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedCheckpoint {
-    /// What it says.
+    /// The content that the signature covers.
     pub vote: CheckpointVote,
-    /// Who says it.
+    /// The replica that signed.
     pub voter: ReplicaId,
     /// The voter's signature.
     pub signature: Signature,
@@ -81,7 +81,7 @@ impl SignedCheckpoint {
     }
 }
 
-/// A quorum of equal checkpoint votes: the state after the instance, for whoever comes later.
+/// A quorum of equal checkpoint votes. It proves the state after the instance to any replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StableCheckpoint {
     vote: CheckpointVote,
@@ -89,7 +89,7 @@ pub struct StableCheckpoint {
 }
 
 impl StableCheckpoint {
-    /// Puts equal votes together; the caller knows that they are valid, equal and a quorum.
+    /// Combines votes. The caller guarantees that they are valid, equal and a quorum.
     #[must_use]
     pub(crate) fn collect(vote: CheckpointVote, votes: &[SignedCheckpoint]) -> Self {
         Self { vote, signatures: votes.iter().map(|v| (v.voter, v.signature)).collect() }
@@ -110,7 +110,7 @@ impl StableCheckpoint {
     /// Checks every signature and the quorum.
     ///
     /// # Errors
-    /// A wrong signature, a voter who is no member, or too little weight.
+    /// A wrong signature, a voter that is no member, or too little weight.
     pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         let mut voters = Voters::NONE;
         for &(voter, signature) in &self.signatures {
@@ -120,7 +120,7 @@ impl StableCheckpoint {
         if view.is_quorum(voters) { Ok(()) } else { Err(Reject::Certificate) }
     }
 
-    /// The bytes of the certificate.
+    /// Appends the encoding of the certificate.
     pub fn encode(&self, writer: &mut Writer) {
         self.vote.encode(writer);
         writer.count(self.signatures.len());
@@ -130,10 +130,10 @@ impl StableCheckpoint {
         }
     }
 
-    /// Reads a certificate; it is not checked.
+    /// Decodes a certificate without verifying it.
     ///
     /// # Errors
-    /// The bytes are not one.
+    /// The bytes are not a certificate.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         let vote = CheckpointVote::decode(reader)?;
         let signatures = reader.list(REPLICAS_MAX, 66, |reader| Ok((reader.replica()?, Signature(reader.array()?))))?;
@@ -141,7 +141,7 @@ impl StableCheckpoint {
     }
 }
 
-/// The parts of a state and their digests.
+/// The size of a state and the digests of its chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     bytes_total: u64,
@@ -161,7 +161,7 @@ impl Manifest {
         Ok(Self { bytes_total: state.len() as u64, chunks })
     }
 
-    /// What checkpoint votes carry.
+    /// The digest that checkpoint votes carry.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut hash = Sha256::new();
@@ -185,7 +185,7 @@ impl Manifest {
         self.chunks.get(index as usize).copied()
     }
 
-    /// Is this the chunk with this number?
+    /// Whether these bytes are the chunk with this number.
     #[must_use]
     pub fn has(&self, index: u32, chunk: &[u8]) -> bool {
         self.chunk(index).is_some_and(|expected| expected == digest_of_chunk(chunk))
@@ -211,7 +211,7 @@ pub fn chunk(state: &Bytes, index: u32) -> Option<Bytes> {
     (start < state.len()).then(|| state.slice(start..state.len().min(start + STATE_CHUNK_BYTES)))
 }
 
-/// Puts a state together: the core's windows, and the application's snapshot.
+/// Joins the core's session windows and the application's snapshot into one state.
 #[must_use]
 pub fn join_state(sessions: &Bytes, application: &Bytes) -> Bytes {
     let mut writer = Writer::with_capacity(sessions.len() + application.len() + 8);
@@ -220,7 +220,7 @@ pub fn join_state(sessions: &Bytes, application: &Bytes) -> Bytes {
     writer.finish()
 }
 
-/// Takes a state apart again: the core's windows, and the application's snapshot.
+/// Splits a state into the core's session windows and the application's snapshot.
 ///
 /// # Errors
 /// The bytes are not a state.

@@ -1,8 +1,8 @@
-//! Bytes of the protocol: fixed-width big-endian numbers and length-prefixed byte strings.
+//! The binary encoding that all protocol values are built from.
 //!
-//! One value has one encoding, and a decoder consumes its input whole, so equal bytes and equal values are the same
-//! thing. Every length is checked against what is left before anything is allocated: a decoder never allocates more
-//! than a small multiple of its input.
+//! Numbers are fixed-width and big-endian; byte strings have a length prefix. One value has one encoding, and a decoder
+//! consumes its whole input, so equal bytes mean equal values. Every length is checked against the remaining input
+//! before anything is allocated: a decoder never allocates more than a small multiple of its input.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -17,7 +17,7 @@ pub enum CodecError {
     /// The input goes on after the value.
     #[error("{0} bytes after the end of the value")]
     Trailing(usize),
-    /// A tag that names nothing.
+    /// An unknown tag.
     #[error("unknown tag {0}")]
     Tag(u8),
     /// A count above its bound.
@@ -41,7 +41,7 @@ impl Reader {
         Self { rest: bytes }
     }
 
-    /// Ends the reading.
+    /// Checks that the whole input was consumed.
     ///
     /// # Errors
     /// Bytes are left over.
@@ -55,13 +55,13 @@ impl Reader {
         self.rest.len()
     }
 
-    /// Everything that is left, without taking it.
+    /// The remaining input, without consuming it.
     #[must_use]
     pub fn rest(&self) -> Bytes {
         self.rest.clone()
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
     /// The input is too short, as for every method below.
@@ -81,7 +81,7 @@ impl Reader {
         }
     }
 
-    /// Two bytes.
+    /// Reads a big-endian `u16`.
     ///
     /// # Errors
     /// See [`Reader::u8`].
@@ -89,7 +89,7 @@ impl Reader {
         self.rest.try_get_u16().map_err(|_| CodecError::Truncated)
     }
 
-    /// Four bytes.
+    /// Reads a big-endian `u32`.
     ///
     /// # Errors
     /// See [`Reader::u8`].
@@ -97,7 +97,7 @@ impl Reader {
         self.rest.try_get_u32().map_err(|_| CodecError::Truncated)
     }
 
-    /// Eight bytes.
+    /// Reads a big-endian `u64`.
     ///
     /// # Errors
     /// See [`Reader::u8`].
@@ -191,7 +191,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty writer with room for so many bytes.
+    /// An empty writer with this many bytes preallocated.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { bytes: BytesMut::with_capacity(bytes) }
@@ -203,22 +203,22 @@ impl Writer {
         self.bytes.freeze()
     }
 
-    /// One byte.
+    /// Appends one byte.
     pub fn u8(&mut self, value: u8) {
         self.bytes.put_u8(value);
     }
 
-    /// Two bytes.
+    /// Appends a big-endian `u16`.
     pub fn u16(&mut self, value: u16) {
         self.bytes.put_u16(value);
     }
 
-    /// Four bytes.
+    /// Appends a big-endian `u32`.
     pub fn u32(&mut self, value: u32) {
         self.bytes.put_u32(value);
     }
 
-    /// Eight bytes.
+    /// Appends a big-endian `u64`.
     pub fn u64(&mut self, value: u64) {
         self.bytes.put_u64(value);
     }
@@ -233,7 +233,7 @@ impl Writer {
         self.raw(value);
     }
 
-    /// Bytes without a length.
+    /// Appends bytes without a length prefix.
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.put_slice(value);
     }

@@ -1,4 +1,4 @@
-//! The numbers and names of the protocol, one type each, so that no two of them can be mixed up.
+//! The identifiers of the protocol, one type each, so that they cannot be mixed up.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ number! {
     InstanceId
 }
 number! {
-    /// A numbered reign of one leader. Only grows.
+    /// The period of one leader (PBFT: view; Raft: term). Only grows.
     Regency
 }
 number! {
@@ -40,7 +40,8 @@ number! {
     Epoch
 }
 number! {
-    /// One life of a client: a client that restarts takes a greater number. The shell uses the start time in microseconds.
+    /// One run of a client: a client that restarts takes a greater number. The host uses the start time in
+    /// microseconds.
     SessionId
 }
 number! {
@@ -123,7 +124,7 @@ impl Digest {
     }
 }
 
-/// Who a request comes from: a frontend, or a replica acting for itself (a cut by time, the opening of a channel).
+/// The origin of a request: a frontend, or a replica acting for itself (a cut by time, the opening of a channel).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Client {
     /// A member of the group; sealed with its vote key.
@@ -144,11 +145,11 @@ impl fmt::Display for Client {
 /// Identifies a request: at most one body is ever ordered under it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// Who asks.
+    /// The client that sent the request.
     pub client: Client,
-    /// In which of its lives.
+    /// The client's session, which changes with each restart.
     pub session: SessionId,
-    /// Which request of that life.
+    /// The request's number in that session.
     pub sequence: Sequence,
 }
 
@@ -158,7 +159,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// An instant of the shell's monotonic clock, in nanoseconds since an origin of its choice.
+/// An instant of the host's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub u64);
 

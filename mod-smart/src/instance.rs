@@ -1,7 +1,8 @@
-//! One run of VP-Consensus (thesis, algorithms 5 and 6): a proposal, the votes on it, and what follows from them.
+//! The state of one run of VP-Consensus (thesis, appendix B).
 //!
-//! An instance is a plain value that an event moves; it waits for nothing and knows nothing of its neighbours. It says
-//! what became true, and [`crate::replica::Replica`] says what to do about it.
+//! An instance holds the proposals, the votes on them and the resulting certificates. It is a plain value that never
+//! waits and does not know other instances. It reports what changed, and [`crate::replica::Replica`] decides what to
+//! do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,10 +44,10 @@ pub(crate) struct Proposal {
     pub(crate) valid: bool,
 }
 
-/// What a vote brought about.
+/// The effect of counting a vote.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Nothing yet.
+    /// No threshold was reached.
     None,
     /// A quorum wrote: there is a certificate.
     Certified,
@@ -57,7 +58,7 @@ pub(crate) enum Progress {
 }
 
 impl Instance {
-    /// Records a proposal. `Err` carries nothing: another batch was proposed for the same epoch before.
+    /// Records a proposal. `Err` means that another batch was proposed for the same epoch before.
     pub(crate) fn propose(&mut self, propose: Propose) -> Result<(), ()> {
         let digest = propose.digest();
         let round = self.rounds.entry(propose.epoch).or_default();
@@ -101,7 +102,8 @@ impl Instance {
         }
     }
 
-    /// Where nobody lies a proposal needs no votes to bind: whoever holds it is believed. `false` if it was certified before.
+    /// Crash-only mode: certifies a proposal without votes, because its holder is trusted. Returns `false` if it was
+    /// certified before.
     pub(crate) fn certify_unvoted(&mut self, instance: InstanceId, epoch: Epoch, digest: Digest) -> bool {
         let round = self.rounds.entry(epoch).or_default();
         let is_new = round.certificate.is_none();
@@ -109,24 +111,24 @@ impl Instance {
         is_new
     }
 
-    /// Takes a proof that came by another way than our own counting.
+    /// Adopts a proof that was received instead of being assembled from votes here.
     pub(crate) fn adopt(&mut self, proof: Proof) {
         self.decided.get_or_insert(proof);
     }
 
-    /// Takes a certificate back from the journal.
+    /// Restores a certificate from the journal.
     pub(crate) fn restore_certificate(&mut self, certificate: WriteCertificate) {
         let epoch = certificate.epoch();
         self.rounds.entry(epoch).or_default().certificate = Some(certificate);
     }
 
-    /// The WRITE certificate of the highest epoch before this one, if there is any. One of this epoch may be known too: it hides
-    /// nothing.
+    /// The WRITE certificate of the highest epoch before this one, if any. A certificate of this epoch does not hide
+    /// it.
     pub(crate) fn highest_certificate_before(&self, epoch: Epoch) -> Option<&WriteCertificate> {
         self.rounds.range(..epoch).rev().find_map(|(_, round)| round.certificate.as_ref())
     }
 
-    /// The requests of the batch with this digest, whoever proposed it and when.
+    /// The requests of the batch with this digest, from a proposal of any epoch.
     pub(crate) fn batch(&self, digest: Digest) -> Option<&[Digest]> {
         let mut proposals = self.rounds.values().filter_map(|round| round.proposal.as_ref());
         proposals.find(|p| p.digest == digest).map(|p| p.propose.requests.as_slice())
@@ -138,15 +140,15 @@ impl Instance {
         proposals.flat_map(|proposal| proposal.propose.requests.iter().copied())
     }
 
-    /// Takes a batch that a certificate or a proof of this epoch names. It takes the place of whatever the leader of that
-    /// epoch told us.
+    /// Stores the batch that a certificate or a proof of this epoch names. It replaces the leader's proposal for that
+    /// epoch.
     pub(crate) fn learn_batch(&mut self, propose: Propose) {
         let digest = propose.digest();
         let round = self.rounds.entry(propose.epoch).or_default();
         round.proposal = Some(Proposal { propose, digest, missing: BTreeSet::new(), valid: false });
     }
 
-    /// A later regency begins: of the earlier epochs only what binds, and what was said here, is kept.
+    /// Enters a later regency. Earlier epochs are kept only if they have a certificate or this replica's WRITE.
     pub(crate) fn leave(&mut self, epoch: Epoch) {
         self.rounds.retain(|at, round| *at >= epoch || round.wrote.is_some() || round.certificate.is_some());
     }
@@ -159,17 +161,17 @@ impl Instance {
         self.rounds.get_mut(&epoch)?.proposal.as_mut()
     }
 
-    /// Says that this replica casts its WRITE in this epoch; `false` if it did before.
+    /// Records this replica's WRITE in this epoch. Returns `false` if it had cast one before.
     pub(crate) fn write_once(&mut self, epoch: Epoch, digest: Digest) -> bool {
         note_once(&mut self.rounds.entry(epoch).or_default().wrote, digest)
     }
 
-    /// Says that this replica casts its ACCEPT in this epoch; `false` if it did before.
+    /// Records this replica's ACCEPT in this epoch. Returns `false` if it had cast one before.
     pub(crate) fn accept_once(&mut self, epoch: Epoch, digest: Digest) -> bool {
         note_once(&mut self.rounds.entry(epoch).or_default().accepted, digest)
     }
 
-    /// Has this replica ever voted here?
+    /// Whether this replica has voted in any epoch.
     pub(crate) fn has_voted(&self) -> bool {
         self.rounds.values().any(|round| round.wrote.is_some() || round.accepted.is_some())
     }
@@ -184,24 +186,25 @@ impl Instance {
         self.decided.as_ref()
     }
 
-    /// Did this replica accept in this epoch?
+    /// Whether this replica cast its ACCEPT in this epoch.
     pub(crate) fn has_accepted(&self, epoch: Epoch) -> bool {
         self.rounds.get(&epoch).is_some_and(|round| round.accepted.is_some())
     }
 
-    /// Who wrote or accepted in this epoch, and so holds the bodies or knows who does.
+    /// The replicas that voted for this digest in this epoch. They hold the bodies or know a holder.
     pub(crate) fn voters(&self, epoch: Epoch, digest: Digest) -> Voters {
         let Some(round) = self.rounds.get(&epoch) else { return Voters::NONE };
         round.writes.voters(digest).iter().chain(round.accepts.voters(digest).iter()).collect()
     }
 
-    /// The votes this replica has cast, as they came back to it.
+    /// The signed votes of this voter that were counted here.
     pub(crate) fn votes_of(&self, voter: ReplicaId) -> Vec<SignedVote> {
         let rounds = self.rounds.values();
         rounds.flat_map(|round| [round.writes.vote_of(voter), round.accepts.vote_of(voter)]).flatten().collect()
     }
 
-    /// What the journal must hold of this instance: what was said here and what binds it, and what was proposed here.
+    /// The journal records that restore this instance: own votes, certificates, and the proposals they need or this
+    /// replica made.
     pub(crate) fn records(&self, instance: InstanceId, leads: impl Fn(Epoch) -> bool) -> Vec<Record> {
         let mut records = Vec::new();
         for (&epoch, round) in &self.rounds {
@@ -216,8 +219,8 @@ impl Instance {
         records
     }
 
-    /// The requests of every proposal that can still be decided: of this epoch, or of the batch that the instance is bound
-    /// to or was decided to be. What else was proposed in regencies that were left has to be proposed again.
+    /// The requests of every proposal that can still be decided: that of this epoch, and the bound or decided batch.
+    /// Other requests from earlier regencies must be proposed again.
     pub(crate) fn proposed(&self, epoch: Epoch, bound: Option<Digest>) -> impl Iterator<Item = Digest> {
         let decided = self.decided.as_ref().map(Proof::digest);
         self.rounds
@@ -238,7 +241,7 @@ impl Instance {
         self.incomplete().flat_map(|p| p.missing.iter().copied()).collect()
     }
 
-    /// A body has come. Says whether some proposal was waiting for it.
+    /// Records that a body arrived. Returns whether a proposal was waiting for it.
     pub(crate) fn supply(&mut self, body: Digest) -> bool {
         let mut found = false;
         for proposal in self.rounds.values_mut().filter_map(|round| round.proposal.as_mut()) {
@@ -266,7 +269,7 @@ pub(crate) fn named(instances: &Instances) -> BTreeSet<Digest> {
 mod tests {
     use super::*;
 
-    /// Votes of the regency being entered are counted before it begins: its certificate must not hide what an earlier one binds.
+    /// Votes of a new regency are counted before it begins. Its certificate must not hide an earlier one.
     #[test]
     fn a_certificate_of_the_regency_being_entered_hides_no_older_one() {
         let mut instance = Instance::default();

@@ -1,11 +1,11 @@
 //! Mod-SMaRt over VP-Consensus, as a pure state machine: events in, ordered actions out.
 //!
 //! This crate cannot do I/O. It knows no socket, file, clock, key, thread, random number or Fabric type; a request is
-//! opaque bytes with an origin and a number. The dependency list and `clippy.toml` prove it. The same object runs in the
-//! node, in the simulator and in tests.
+//! opaque bytes with an origin and a number. The dependency list and `clippy.toml` enforce this. The same object runs
+//! in the node, in the simulator and in tests. The program that feeds it events and performs its actions is its *host*.
 //!
 //! Source: Sousa, *Byzantine State Machine Replication for the Masses*, chapter 3 (algorithms 1 to 4) and appendix B
-//! (algorithms 5 and 6). Deviations and their reasons are listed in the project's `PROTOCOL.md`.
+//! (algorithms 5 and 6). Deviations and their reasons are listed in `PROTOCOL.md#deviations-from-the-thesis`.
 //!
 //! Read in this order: [`id`], [`quorum`], [`request`], [`message`], [`seal`], [`surface`], [`replica`].
 #![forbid(unsafe_code)]

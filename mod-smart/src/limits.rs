@@ -5,10 +5,10 @@ use std::time::Duration;
 /// Most requests in one batch, whatever the configuration says: bounds what a decoder accepts.
 pub const BATCH_REQUESTS_MAX: usize = 4096;
 
-/// Most decisions in one message of catching up.
+/// Most decisions in one catch-up message.
 pub const DECISIONS_PER_MESSAGE_MAX: usize = 256;
 
-/// Most bytes of bodies in one message of catching up or of fetched bodies, unless a single request is larger.
+/// Most bytes of bodies in one catch-up message or reply to a fetch, unless a single request is larger.
 pub const BODIES_PER_MESSAGE_BYTES_MAX: usize = 8 << 20;
 
 /// The widest window of open instances (alpha) that can be configured: bounds what a STOPDATA carries.
@@ -20,43 +20,42 @@ pub const STATE_CHUNK_BYTES: usize = 256 << 10;
 /// Most chunks of a state: 4 GiB.
 pub const STATE_CHUNKS_MAX: usize = 16 << 10;
 
-/// Chunks that a replica waits for at once while it takes over a state.
+/// Most outstanding chunk requests during a state transfer.
 pub const CHUNKS_ASKED_MAX: usize = 32;
 
-/// Chunks that it waits for from one other replica.
+/// Most outstanding chunk requests to one other replica.
 pub const CHUNKS_ASKED_PER_HELPER_MAX: usize = 4;
 
-/// Chunks given to one other replica in a fetch interval.
+/// Most chunks sent to one other replica in a fetch interval.
 pub const CHUNKS_SERVED_MAX: u32 = 64;
 
-/// Bytes of bodies, batches and manifests given to one other replica in a fetch interval, and of decisions as much again; a single larger
-/// one is given all the same.
+/// Most bytes of bodies, batches and manifests sent to one other replica in a fetch interval. Decisions have a separate
+/// limit of the same size. A single larger item is still sent.
 pub const BODIES_SERVED_BYTES_MAX: usize = 2 * BODIES_PER_MESSAGE_BYTES_MAX;
 
-/// How often in a fetch interval one other replica is told again what it lacks: proposals, votes, a SYNC. It says where it stands
-/// every half second, and whenever a regency begins.
+/// Most retransmissions (proposals, votes, a SYNC) to one other replica in a fetch interval. A replica sends its STATUS
+/// every half second and whenever a regency begins.
 pub const REPAIRS_MAX: u32 = 16;
 
-/// Checkpoint votes that are kept of each replica: its newest.
+/// How many of each replica's newest checkpoint votes are kept.
 pub const CHECKPOINT_VOTES_MAX: usize = 4;
 
-/// States of this replica that are kept to be given away: the newest, besides the newest stable one.
+/// How many of its newest states a replica keeps for state transfer, besides the newest stable one.
 pub const CHECKPOINTS_KEPT_MAX: usize = 2;
 
-/// Sessions a client can have open at once. One more ends the oldest.
+/// Most open sessions of one client. Another one ends the oldest.
 pub const SESSIONS_MAX: usize = 16;
 
-/// The greatest number of a session that is taken whatever the floor is, in microseconds since 1970: the year 2112.
+/// The greatest session number that is accepted regardless of the floor, in microseconds since 1970: the year 2112.
 pub const SESSION_LEAP_MAX: u64 = 1 << 52;
 
-/// How far beyond that, or beyond the floor if it is higher, a number may lie: a minute.
+/// How far a session number may exceed [`SESSION_LEAP_MAX`], or the floor if that is higher: a minute.
 pub const SESSION_STEP_MAX: u64 = 60_000_000;
 
-/// Clients the replicated state remembers. One more forgets the client that was silent for the greatest number of
-/// instances.
+/// Most clients in the replicated state. Another one evicts the client that has been inactive for the most instances.
 pub const CLIENTS_MAX: usize = 1024;
 
-/// What the members of a group may set. The defaults are those of `PROTOCOL.md`.
+/// The configurable limits of a replica. The defaults are those of `PROTOCOL.md#defaults`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Most requests a leader puts in a batch. At most [`BATCH_REQUESTS_MAX`].
@@ -67,42 +66,42 @@ pub struct Limits {
     pub pending_bytes_max: usize,
     /// Share of `pending_bytes_max` that one client may fill.
     pub client_pending_bytes_max: usize,
-    /// Bytes kept free for bodies that other replicas proposed and this one lacks: more than the largest batch has, and than the
-    /// largest single request.
+    /// Bytes reserved for proposed bodies that this replica must fetch. Must exceed the largest batch and the largest
+    /// single request.
     pub fetched_bytes_reserve: usize,
     /// Width of a session's window: nothing at or beyond the lowest unordered number plus this is admitted.
     pub session_window: u64,
     /// Instances that may be open at once (alpha).
     pub instances_open_max: u64,
-    /// Are batches given to the application as soon as a quorum has written them ([`crate::Action::DeliverTentatively`])?
+    /// Whether batches are delivered as soon as a quorum has written them ([`crate::Action::DeliverTentatively`]).
     pub tentative: bool,
-    /// Instances beyond the open ones for which votes and proposals that came early are kept. When half of these are in use, or half a checkpoint interval, the
-    /// decisions that must have been missed are asked for; the other half is for what comes until they are here, because nobody
-    /// says it again.
+    /// How many instances beyond the open ones buffer early votes and proposals. Catch-up starts when half of them are
+    /// in use, or half a checkpoint interval. The other half buffers what arrives during the catch-up, because nothing
+    /// retransmits it.
     pub instances_early_max: u64,
-    /// How long a request waits to be ordered before it is offered to every replica, the leader among them; after twice
-    /// as long the leader is stopped. The floor of a timeout that follows measured decision times.
+    /// How long a request waits before it is offered to every replica, including the leader. After twice as long the
+    /// replica sends STOP. This is the floor of a timeout that adapts to measured decision times.
     pub request_timeout: Duration,
     /// The cap of that timeout.
     pub request_timeout_max: Duration,
-    /// What a decision may take on average without anybody being too slow: for groups whose members are farther apart than
-    /// what a leader is believed about. None says nothing.
+    /// The average decision time that never counts as slow. For groups whose latency exceeds the accept time that is
+    /// trusted under a single leader. Zero disables it.
     pub decision_time: Duration,
     /// A leader is never too slow while an instance takes less than this on average.
     pub pace_floor: Duration,
     /// Instances over which the pace of a leader is averaged.
     pub pace_window: u64,
-    /// How often a replica says where it stands.
+    /// How often a replica broadcasts its STATUS.
     pub status_interval: Duration,
-    /// How long after asking for a body or a decision it asks somebody else.
+    /// How long a replica waits for a requested body or decision before it asks another replica.
     pub fetch_interval: Duration,
     /// Decisions between two checkpoints.
     pub checkpoint_interval: u64,
     /// How long a new group waits for its last members before it begins without them.
     pub founding_patience: Duration,
-    /// How often at most a regency is changed to readmit the same replica after it lost its disk.
+    /// The shortest time between two regency changes that readmit the same replica after a disk loss.
     pub readmission_interval: Duration,
-    /// How often at most the same leader is obeyed when it hands over.
+    /// The shortest time between two hand-overs of the same leader that take effect.
     pub hand_over_interval: Duration,
 }
 

@@ -1,7 +1,7 @@
-//! What replicas say to each other, and its bytes.
+//! The messages between replicas, with their encoding.
 //!
-//! Votes, STOPDATA and checkpoint votes are signed, because what they add up to must convince a third party. Everything
-//! else is authenticated by the link it comes over: nobody but its receiver needs to believe it.
+//! Votes, STOPDATA and checkpoint votes are signed, because third parties must be able to verify sets of them. All
+//! other messages matter only to their receiver, so the authenticated link is enough.
 
 use bytes::Bytes;
 
@@ -22,51 +22,53 @@ pub enum Message {
     Propose(Propose),
     /// All to all: WRITE or ACCEPT.
     Vote(SignedVote),
-    /// Where the sender stands. The receiver re-sends what the sender lacks.
+    /// The sender's progress. The receiver retransmits what the sender lacks.
     Status(Status),
-    /// "I lack the bodies of these requests."
+    /// Asks for the bodies of these requests.
     FetchBodies(Vec<Digest>),
     /// Bodies that were asked for, each under its client's seal.
     Bodies(Vec<Sealed<Request>>),
-    /// "These requests wait too long here: take those that you lack." The first expiry of a request's timer (Alg. 1
-    /// line 21); what the receiver lacks it fetches.
+    /// Announces requests that have waited too long at the sender: the first expiry of a request's timer (Alg. 1 line
+    /// 21). The receiver fetches those that it lacks.
     Offer(Vec<(RequestId, Digest)>),
-    /// "Send me the decisions from this instance on."
+    /// Asks for the decisions from this instance on.
     FetchDecisions(InstanceId),
     /// Decisions with their proofs, in instance order.
     Decisions(Vec<DecidedBatch>),
-    /// STOP: "let us enter this regency, and leave every earlier one" (Alg. 3 line 2).
+    /// STOP: a vote to enter this regency and leave every earlier one (Alg. 3 line 2).
     Stop(Regency),
     /// STOPDATA, to the leader of the regency being entered (Alg. 3 line 11).
     StopData(SignedStopData),
-    /// SYNC: a regency begins (Alg. 3 line 16). Whoever has it may show it to others.
+    /// SYNC: a regency begins (Alg. 3 line 16). Any replica may forward it.
     Sync(Sync),
-    /// "I lack the batch of this instance with this digest."
+    /// Asks for the batch of this instance with this digest.
     FetchBatch(InstanceId, Digest),
     /// The digests of the requests of a batch that was asked for.
     Batch(InstanceId, Vec<Digest>),
-    /// "After this instance my state has this digest."
+    /// The digest of the sender's state after an instance.
     Checkpoint(SignedCheckpoint),
-    /// The decisions that were asked for are no longer kept: a stable checkpoint to go on from, and its manifest.
+    /// Answers a request for decisions that are no longer kept: a stable checkpoint to continue from, and its manifest.
     Stable(StableCheckpoint, Manifest),
-    /// "Send me this chunk of the checkpoint after this instance."
+    /// Asks for one chunk of the checkpoint after this instance.
     FetchChunk(InstanceId, u32),
     /// A chunk that was asked for.
     Chunk(InstanceId, u32, Bytes),
-    /// "My disk is empty: where does the group stand?" The number tells replies to this question from older ones.
+    /// A replica with an empty disk asks for the receiver's progress. The nonce distinguishes replies from those to
+    /// older probes.
     Probe(u64),
     /// The answer to a probe.
     ProbeReply(ProbeReply),
 }
 
-/// Where the group stands, for a replica whose disk is empty.
+/// The sender's progress, for a replica whose disk is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeReply {
-    /// The number of the probe.
+    /// The nonce of the probe that this answers.
     pub nonce: u64,
-    /// Did the sender never vote, and never see a vote of anybody? Then the group has not begun.
+    /// Whether the sender never voted and never saw a vote, which indicates that the group has not begun.
     pub is_pristine: bool,
-    /// Did the sender never hear the receiver say what it would have to remember? Only who forgot nothing itself says so.
+    /// Whether the sender never received a message that the prober would have to remember. Only a sender that has
+    /// forgotten nothing itself sets this.
     pub is_stranger: bool,
     /// The last instance the sender delivered.
     pub delivered: Evidence,
@@ -86,7 +88,7 @@ pub struct Propose {
 }
 
 impl Propose {
-    /// What WRITE and ACCEPT will carry.
+    /// The digest of the batch, which WRITE and ACCEPT carry.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of_batch(&self.requests)
@@ -103,20 +105,20 @@ impl Propose {
     }
 }
 
-/// Where a replica stands: sent on connection and on a slow timer, because links are not perfect.
+/// STATUS: a replica's progress. Sent on connection and periodically, because links lose messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The regency the sender is in.
     pub regency: Regency,
     /// The last instance it has delivered.
     pub delivered: InstanceId,
-    /// Does it hold the PROPOSE of the instance after that?
+    /// Whether the sender holds the PROPOSE of the next instance.
     pub is_proposed: bool,
-    /// Has it seen the SYNC of its regency?
+    /// Whether the sender has the SYNC of its regency.
     pub is_synced: bool,
     /// The highest regency it asks the others to enter.
     pub wants: Regency,
-    /// Does it stay silent until it knows what it may have signed before its disk was lost?
+    /// Whether the sender is non-voting after a disk loss, waiting for readmission.
     pub is_silent: bool,
     /// How long a decision takes from its WRITE certificate on, as the sender sees it, in nanoseconds.
     pub accept_time: u64,
@@ -147,10 +149,10 @@ impl Status {
     }
 }
 
-/// A decided batch as one replica gives it to another.
+/// A decided batch as it is sent during catch-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidedBatch {
-    /// Quorum of ACCEPTs.
+    /// The quorum of ACCEPTs that decided the batch.
     pub proof: Proof,
     /// The requests, in order.
     pub requests: Vec<Sealed<Request>>,
@@ -258,7 +260,7 @@ impl Message {
         writer.finish()
     }
 
-    /// The message as our own, for the path to ourselves: leader and followers share one.
+    /// Seals a message that a replica sends to itself, so that leader and followers share one code path.
     #[must_use]
     pub fn loop_back(self, me: ReplicaId) -> Sealed<Self> {
         let bytes = self.encode();
@@ -267,11 +269,11 @@ impl Message {
 }
 
 impl Sealed<Message> {
-    /// Checks a message that came over the authenticated link from `sender`: form, limits, and every signature in it.
-    /// Costs up to a quorum of signature checks per decision, so the shell calls it in its verify pool.
+    /// Validates a message that came over the authenticated link from `sender`: form, limits, and every signature in
+    /// it. Costs up to a quorum of signature checks per decision, so the host calls it in its verify pool.
     ///
     /// # Errors
-    /// What is wrong with it; nothing of it may be used then.
+    /// The first defect of the message. No part of it may be used then.
     pub fn open(bytes: Bytes, sender: ReplicaId, view: &View, keyring: &dyn Keyring) -> Result<Self, Reject> {
         if !view.has(sender) {
             return Err(Reject::Sender);
@@ -346,13 +348,14 @@ fn decode_transfer(tag: u8, reader: &mut Reader) -> Result<Message, CodecError> 
     })
 }
 
-/// A body whose client is not known here, or did not seal it, is left out: the sender may know a client that we do not.
+/// Skips a body whose client is unknown here or whose seal is invalid: the sender may know a client that this replica
+/// does not.
 fn open_bodies(bodies: Vec<Bytes>, view: &View, keyring: &dyn Keyring) -> Result<Vec<Sealed<Request>>, Reject> {
     let opened = bodies.into_iter().map(|bytes| Sealed::<Request>::open(bytes, view.group(), keyring));
     opened.filter(|opened| !matches!(opened, Err(Reject::Signature))).collect()
 }
 
-/// The proof vouches for the digests, so the clients' own seals need no second check.
+/// The proof covers the digests, so the clients' seals need no second check.
 fn decode_decision(reader: &mut Reader) -> Result<DecidedBatch, CodecError> {
     let proof = Proof::decode(reader)?;
     let bodies = reader.list(BATCH_REQUESTS_MAX, 4, Reader::bytes)?;
@@ -399,7 +402,7 @@ impl ProbeReply {
 }
 
 impl DecidedBatch {
-    /// Does a quorum of ACCEPTs stand behind exactly these requests?
+    /// Verifies that a quorum of ACCEPTs decided exactly these requests.
     ///
     /// # Errors
     /// The proof does not verify, or names another batch.

@@ -1,8 +1,9 @@
 //! Bodies that were ordered, kept while an open instance may still name them.
 //!
-//! With a window wider than one, a batch that a later instance is bound to can name a request that an earlier instance
-//! has ordered since: its second turn is skipped at delivery, but the batch has to be whole before it is delivered at
-//! all. The last instance that can name a body of instance `i` is `i + alpha - 1`. With a window of one nothing is kept.
+//! With a window wider than one, a later instance can be bound to a batch that names a request which an earlier
+//! instance has ordered since. The repeat is skipped at delivery, but the batch must be complete before it is
+//! delivered. The last instance that can name a body of instance `i` is `i + alpha - 1`. With a window of one nothing
+//! is kept.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ impl OrderedBodies {
         self.bodies.get(&digest).map(|(_, request)| request)
     }
 
-    /// Keeps a body, if any open instance can name it. Says whether it does, and did not before.
+    /// Keeps a body if an open instance can name it. Returns whether it was newly added.
     pub(crate) fn keep(&mut self, request: Sealed<Request>) -> bool {
         let (at, digest) = (self.delivered.next(), request.digest());
         let is_new = self.reach > 0 && !self.bodies.contains_key(&digest);
@@ -39,14 +40,14 @@ impl OrderedBodies {
         is_new
     }
 
-    /// An instance was delivered: what no open one can name any more is forgotten.
+    /// Records a delivery and drops the bodies that no open instance can name any more.
     pub(crate) fn delivered(&mut self, instance: InstanceId) {
         self.delivered = instance;
         let reach = self.reach;
         self.bodies.retain(|_, (at, _)| at.0 + reach > instance.0);
     }
 
-    /// A decision before the checkpoint was read: its bodies are needed only if a later instance can name them.
+    /// Replays a decision from before the checkpoint: its bodies are kept only if a later instance can name them.
     pub(crate) fn decided_before(&mut self, instance: InstanceId, requests: &[Digest]) {
         for digest in requests.iter().filter(|_| instance.0 + self.reach <= self.delivered.0) {
             self.bodies.remove(digest);
@@ -72,7 +73,7 @@ mod tests {
         Request { id, body: Bytes::new() }.seal(GroupId([0; 32]), &NoKey)
     }
 
-    /// Found by the simulator: a bound batch of instance 29 waited for ever for what instance 28 had ordered.
+    /// Otherwise a bound batch of instance 29 waits for ever for a body that instance 28 has ordered.
     #[test]
     fn a_body_is_kept_as_long_as_an_open_instance_can_name_it() {
         let mut bodies = OrderedBodies::new(3, InstanceId(27));

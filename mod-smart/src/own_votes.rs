@@ -1,8 +1,10 @@
-//! Does this replica remember what it has said? A folder that was copied from a backup or cloned with its machine, and a disk that lost what it had
-//! said to be written, bring back a replica that has forgotten votes, and may contradict them.
+//! Rollback detection: finds out that this replica's journal lacks votes that it has cast.
 //!
-//! Nobody need be asked: the proofs of decisions that others give hold the votes of those who made them, and nobody else can sign one of ours.
-//! Whoever finds a vote there that its journal does not hold stops, and begins again like a replica that lost its disk.
+//! This happens when a folder is restored from a backup or cloned with its machine, or when a disk loses acknowledged
+//! writes. The replica could then contradict its own votes.
+//!
+//! Detection needs no extra message. The proofs of decisions contain the signed votes, and no other replica can forge
+//! one. A replica that finds its own vote in a proof but not in its journal stops, and restarts as after a disk loss.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,28 +22,29 @@ use crate::surface::{Action, Event, Recipients};
 pub struct OwnVotes {
     me: ReplicaId,
     accepted: BTreeSet<InstanceId>,
-    /// The replica knows that it lost votes with its disk. It speaks again when it has delivered every instance that these were for.
+    /// Whether the replica is non-voting after a known disk loss. It votes again once it has delivered every instance
+    /// that the lost votes were for.
     is_silent: bool,
 }
 
 impl OwnVotes {
-    /// None yet.
+    /// A detector that has seen no vote yet.
     #[must_use]
     pub const fn new(me: ReplicaId) -> Self {
         Self { me, accepted: BTreeSet::new(), is_silent: false }
     }
 
-    /// Takes everything that is to be persisted, in its order. Gives the first instance as [`OwnVotes::note`] does.
+    /// Passes every record to be persisted to [`OwnVotes::note`], in order. Returns the first instance that it reports.
     pub fn note_all(&mut self, actions: &[Action]) -> Option<InstanceId> {
         let records = actions.iter().filter_map(|action| match action {
             Action::Persist(record) => Some(record),
             _ => None,
         });
-        // All of them are noted, whatever the first says.
+        // `fold` visits every record, also after the first finding.
         records.filter_map(|record| self.note(record)).fold(None, |first, next| first.or(Some(next)))
     }
 
-    /// Takes the next record of the journal. Gives an instance in which this replica has voted without knowing it.
+    /// Processes the next journal record. Returns the instance if the record proves a vote that the journal lacks.
     pub fn note(&mut self, record: &Record) -> Option<InstanceId> {
         match record {
             Record::Voted(vote) if vote.kind == VoteKind::Accept => {
@@ -67,31 +70,31 @@ impl OwnVotes {
     }
 }
 
-/// How a replica that has forgotten votes leaves without taking the group with it: it says so, waits for its turn, and goes only if the others can
-/// order without it.
+/// Takes a replica with lost votes out of service without stalling the group. The replica announces it, waits for its
+/// turn, and leaves only if the others can order without it.
 #[derive(Clone, Debug)]
 pub struct Retreat {
     me: ReplicaId,
     view: View,
-    /// Who else is silent.
+    /// The other replicas that are non-voting.
     silent: BTreeSet<ReplicaId>,
-    /// What this replica last told the others of itself.
+    /// The last STATUS that this replica broadcast.
     told: Option<Status>,
 }
 
-/// Long enough to restart and to be heard.
+/// The delay between two replicas' turns: long enough to restart and to send a STATUS.
 const STEP: Duration = Duration::from_secs(3);
 
 const STEPS_MAX: u32 = 20;
 
 impl Retreat {
-    /// Nobody is silent yet.
+    /// Starts with no replica known to be non-voting.
     #[must_use]
     pub const fn new(me: ReplicaId, view: View) -> Self {
         Self { me, view, silent: BTreeSet::new(), told: None }
     }
 
-    /// Hears from the others whether they are silent.
+    /// Tracks from incoming STATUS messages which replicas are non-voting.
     pub fn hear(&mut self, event: &Event) {
         if let Event::Message(message) = event
             && let (Seal::Link { sender }, Message::Status(status)) = (message.seal(), message.value())
@@ -104,7 +107,7 @@ impl Retreat {
         }
     }
 
-    /// Remembers what the others are told.
+    /// Records the last STATUS that this replica broadcasts.
     pub fn overhear(&mut self, actions: &[Action]) {
         let told = actions.iter().rev().find_map(|action| match action {
             Action::Send(Recipients::Others, Message::Status(status)) => Some(*status),
@@ -113,27 +116,28 @@ impl Retreat {
         self.told = told.or(self.told);
     }
 
-    /// What the others are told at once by a replica that is about to fall silent, so that not all of them do together.
+    /// The STATUS that announces at once that this replica stops voting, so that not all replicas stop together.
     #[must_use]
     pub fn farewell(&self) -> Option<Action> {
         let status = Status { is_silent: true, ..self.told? };
         Some(Action::Send(Recipients::Others, Message::Status(status)))
     }
 
-    /// How long a replica waits, without a word, before it ends: those before it are heard of by then.
+    /// How long the replica waits, sending nothing, before it exits. By then it has the STATUS of the replicas with
+    /// lower ids.
     #[must_use]
     pub fn pause(&self) -> Duration {
         STEP * u32::from(self.me.0).min(STEPS_MAX)
     }
 
-    /// How many others are silent.
+    /// How many other replicas are non-voting.
     #[must_use]
     pub fn silent(&self) -> usize {
         self.silent.len()
     }
 
-    /// Can the rest order without this replica, and take it back? Where all were set back together, as with a site that is restored from snapshots,
-    /// they go on from what they know between them.
+    /// Whether the other replicas can order without this one, and readmit it. If all were rolled back together, as when
+    /// a site is restored from snapshots, they continue from their combined state.
     #[must_use]
     pub fn is_bearable(&self) -> bool {
         let is_left = |replica: &ReplicaId| *replica != self.me && !self.silent.contains(replica);

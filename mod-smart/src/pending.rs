@@ -1,4 +1,7 @@
-//! Requests known but not yet delivered (the paper's *ToOrder*), bounded in bytes and fair among clients.
+//! The request pool: requests that are known but not yet delivered (the paper's *ToOrder*).
+//!
+//! It is bounded in bytes and fair among clients. A request is *promised* once its client was answered
+//! [`Answer::Held`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,38 +17,39 @@ use crate::seal::Sealed;
 use crate::sessions::{Sessions, Standing};
 use crate::surface::Answer;
 
-/// The requests that wait.
+/// The requests that wait to be ordered.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     bodies: BTreeMap<Digest, Waiting>,
-    /// The waiting requests by the time they came.
+    /// The waiting requests by arrival time.
     ages: BTreeSet<(Time, Digest)>,
-    /// The waiting requests by their turn.
+    /// The waiting requests by [`Turn::at`].
     turns: BTreeSet<(u64, Digest)>,
     /// How many requests were delivered since this replica started.
     delivered: u64,
     clients: BTreeMap<Client, Queue>,
     bytes: usize,
-    /// Those that no client was told of: batches needed them, or other replicas offered them.
+    /// Requests that were not promised to a client: they were fetched for a batch or after an offer.
     unpromised: BTreeSet<Digest>,
     unpromised_bytes: usize,
-    /// What waited when this replica started. Whose clients were told does not stand in the journal.
+    /// The bytes that were pending at start. The journal does not record which of them were promised.
     recovered_bytes: usize,
     /// Where the last batch began its round of clients: the next one begins after it.
     served: Option<Client>,
-    /// How many marks stand in the journal, as far as it was read or written.
+    /// How many marks the journal holds, as far as it was read or written.
     marks: u64,
-    /// Bodies that wait no more and may still be named.
+    /// Bodies that no longer wait but that an open instance may still name.
     pub(crate) ordered: OrderedBodies,
-    /// Whose requests these are.
+    /// The replica that owns this pool.
     me: ReplicaId,
-    /// What clients were promised and can never be ordered for them, by body, until it is held here under another number.
+    /// Orphans: promised requests whose session ended, by body. Each is kept until this replica has resubmitted it
+    /// under its own id.
     promised: BTreeMap<Bytes, Sealed<Request>>,
     promised_bytes: usize,
-    /// Those of them that nobody was told of yet.
+    /// The orphans that the host has not taken yet.
     orphans: BTreeSet<Bytes>,
-    /// Bodies under session numbers that nobody can have come to. None of them waits for its turn: they are here for batches that
-    /// replicas of a release that takes any number have proposed.
+    /// Bodies with implausibly high session numbers. They are never proposed here. They are kept for batches proposed
+    /// by replicas of a release that accepts any number.
     unreached: BTreeMap<Digest, Sealed<Request>>,
     unreached_bytes: usize,
 }
@@ -55,50 +59,50 @@ struct Waiting {
     request: Sealed<Request>,
     since: Time,
     turn: Turn,
-    /// After how many marks its newest record stands in the journal.
+    /// How many marks precede its newest record in the journal.
     marks: u64,
 }
 
-/// When a request's turn has come, counted in requests delivered. A fair leader comes to it after what stood before it:
-/// everything that waited, and one request of every client for each of its client's own that stood before it.
+/// When a request is overdue, counted in delivered requests. A fair leader orders it after everything that was waiting
+/// before it, plus one request of every client for each earlier request of its own client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Turn {
-    /// With so many requests delivered, its turn has passed.
+    /// The request is overdue once this many requests are delivered.
     at: u64,
-    /// How many were to come before it.
+    /// How many requests may precede it.
     distance: u64,
-    /// When it was offered, its turn having passed once.
+    /// When it was last offered for being overdue.
     offered: Option<Time>,
 }
 
-/// The requests of one client, in the order it numbered them. Two bodies can stand under one id until one is ordered.
+/// The requests of one client, in the order of their numbers. Two bodies can share an id until one is ordered.
 #[derive(Debug, Default)]
 struct Queue {
     requests: BTreeMap<(SessionId, Sequence), Vec<Digest>>,
     bytes: usize,
 }
 
-/// Why a request comes in.
+/// Why a request enters the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entrance {
-    /// A client asks. The bound of its share and of the whole apply.
+    /// A client submits it. The client's share and the total bound apply.
     Asked,
-    /// A batch needs it: only the whole bound with its reserve applies.
+    /// A batch needs it. Only the total bound applies, including the reserve.
     Needed,
-    /// The next batch to be delivered needs it. It always finds room: nothing else could make any.
+    /// The next batch to be delivered needs it. No bound applies, because only a delivery can free space.
     NeededNext,
 }
 
 impl Pending {
-    /// Nothing waits, and so many instances may be open at once.
+    /// An empty pool for this window of open instances.
     pub(crate) fn new(me: ReplicaId, instances_open_max: u64) -> Self {
         Self { me, ordered: OrderedBodies::new(instances_open_max, InstanceId(0)), ..Self::default() }
     }
 
-    /// Takes a request in. `Ok(true)` says that it is new and must be made durable.
+    /// Admits a request. `Ok(true)` means that it is new and must be made durable.
     ///
     /// # Errors
-    /// What to answer the client instead.
+    /// The answer that rejects the request.
     pub(crate) fn admit(
         &mut self,
         now: Time,
@@ -123,7 +127,8 @@ impl Pending {
         if self.bodies.contains_key(&digest) {
             return Ok(false);
         }
-        // What was promised has its room already. Whoever else asks for it may be a liar, or be forgotten in its turn.
+        // An orphan's space is already counted. Only this replica's resubmission releases it: another client may be
+        // faulty, or be evicted too.
         let is_kept = id.client == Client::Replica(self.me) && self.promised.contains_key(&request.value().body);
         if !is_kept && !self.has_room(id.client, cost(request), entrance, limits) {
             return Err(Answer::Overloaded);
@@ -136,8 +141,8 @@ impl Pending {
         Ok(true)
     }
 
-    /// A client is to be told that this request is held. Says whether there is room for the promise: what batches needed came in
-    /// by using up the reserve.
+    /// Marks a request as promised if the bound allows it, and returns whether it is. A request that a batch needed may
+    /// occupy the reserve, which promises must not use.
     pub(crate) fn promise(&mut self, digest: Digest, limits: &Limits) -> bool {
         let Some(size) = self.bodies.get(&digest).map(|waiting| cost(&waiting.request)) else { return true };
         let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
@@ -155,13 +160,13 @@ impl Pending {
         }
     }
 
-    /// Was a client told that this request, which waits, is held?
+    /// Whether this request is waiting and promised.
     pub(crate) fn is_promised(&self, digest: Digest) -> bool {
         self.bodies.contains_key(&digest) && !self.unpromised.contains(&digest)
     }
 
-    /// Lets go of requests that no client was told of and no open instance names. What came for a batch that was never decided would
-    /// use up the reserve otherwise, and no other batch could be completed.
+    /// Drops requests that are not promised and that no open instance names. Otherwise bodies of undecided batches
+    /// would use up the reserve, and no other batch could be completed.
     pub(crate) fn make_room(&mut self, named: &BTreeSet<Digest>) {
         let gone: Vec<Digest> = self.unpromised.difference(named).copied().collect();
         for digest in gone {
@@ -169,7 +174,7 @@ impl Pending {
         }
     }
 
-    /// The journal is read.
+    /// Ends the replay of the journal.
     pub(crate) fn begin(&mut self) {
         self.recovered_bytes = self.bytes + self.promised_bytes;
     }
@@ -180,29 +185,29 @@ impl Pending {
         waiting.or_else(|| self.ordered.get(digest)).or_else(|| self.unreached.get(&digest))
     }
 
-    /// Since when the oldest request waits.
+    /// The arrival time of the oldest request.
     pub(crate) fn oldest(&self) -> Option<Time> {
         self.ages.first().map(|(since, _)| *since)
     }
 
-    /// Since when a request waits.
+    /// The arrival time of a request.
     pub(crate) fn since(&self, digest: Digest) -> Option<Time> {
         self.bodies.get(&digest).map(|waiting| waiting.since)
     }
 
-    /// The requests that wait longest, at most so many.
+    /// The oldest requests, at most `count_max`.
     pub(crate) fn eldest(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
         let eldest = self.ages.iter().take(count_max);
         eldest.filter_map(|(_, digest)| Some((self.bodies.get(digest)?.request.value().id, *digest))).collect()
     }
 
-    /// Was something promised that cannot be ordered for its client, and does not wait under another number yet?
+    /// Whether an orphan has not been resubmitted yet.
     pub(crate) fn has_promises_to_renew(&self) -> bool {
         !self.promised.is_empty()
     }
 
-    /// Of each client in turn what it asked for first, at most so many. What the leader lacks stays at the front of its client's
-    /// queue while the rest is ordered.
+    /// The clients' oldest requests in round-robin order, at most `count_max`. A request that the leader lacks stays at
+    /// the front of its client's queue while the rest is ordered.
     pub(crate) fn foremost(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
         let queues = self.clients.iter().map(|(client, queue)| {
             queue.requests.iter().flat_map(|(&(session, sequence), digests)| {
@@ -219,8 +224,8 @@ impl Pending {
         foremost
     }
 
-    /// The requests whose turn has passed and that wait longer than this, at most so many; and whether for some of them
-    /// that is so for the second time. Each is named once for each passing.
+    /// Returns up to `count_max` overdue requests that have waited longer than `timeout`, and whether one of them is
+    /// overdue for the second time. A request is returned once each time it becomes overdue.
     pub(crate) fn take_overtaken(
         &mut self,
         now: Time,
@@ -248,7 +253,7 @@ impl Pending {
         (offers, is_second)
     }
 
-    /// Is there anything to order?
+    /// Whether no request waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.bodies.is_empty()
     }
@@ -258,8 +263,8 @@ impl Pending {
         (self.bodies.len(), self.bytes - self.bodies.len() * REQUEST_COST)
     }
 
-    /// The digests of the next batch: clients take turns, each in its own order, beginning after the client that began
-    /// the last batch. What stands in an open instance is left out.
+    /// The digests of the next batch, round-robin over the clients and in each client's order. Starts after the client
+    /// that started the last batch. Skips requests that an open instance already proposes.
     pub(crate) fn next_batch(
         &mut self,
         proposed: &BTreeSet<Digest>,
@@ -348,7 +353,7 @@ impl Pending {
         Some(request)
     }
 
-    /// Lets go of what will never be ordered under its number: sessions that ended.
+    /// Drops requests that can never be ordered under their id. Promised ones of ended sessions become orphans.
     pub(crate) fn remove_ended(&mut self, sessions: &Sessions) {
         let (mut gone, mut orphans) = (Vec::new(), Vec::new());
         for (digest, Waiting { request, .. }) in &self.bodies {
@@ -368,7 +373,7 @@ impl Pending {
         self.adopt_orphans(orphans);
     }
 
-    /// Takes requests whose clients cannot ask for them any more.
+    /// Keeps requests whose clients can no longer resubmit them.
     pub(crate) fn adopt_orphans(&mut self, requests: impl IntoIterator<Item = Sealed<Request>>) {
         for request in requests {
             let body = &request.value().body;
@@ -380,7 +385,7 @@ impl Pending {
         }
     }
 
-    /// What another replica asks for counts as its own wish, so nobody else may ask for that.
+    /// A replica's request counts as that replica's vote, so no other replica may resubmit it.
     fn is_for_us(&self, client: Client) -> bool {
         match client {
             Client::Frontend(_) => true,
@@ -388,7 +393,7 @@ impl Pending {
         }
     }
 
-    /// The body of this request is ordered, or waits in our own name.
+    /// Releases the orphan with this body: the body is ordered, or waits under this replica's own id.
     pub(crate) fn keep_promise(&mut self, request: &Sealed<Request>) {
         if let Some(promised) = self.promised.remove(&request.value().body) {
             self.orphans.remove(&request.value().body);
@@ -396,13 +401,13 @@ impl Pending {
         }
     }
 
-    /// So many of those that nobody was told of yet.
+    /// Takes up to `count_max` orphans that the host has not taken yet.
     pub(crate) fn take_orphans(&mut self, count_max: usize) -> Vec<Sealed<Request>> {
         let orphans = std::iter::from_fn(|| self.orphans.pop_first()).take(count_max);
         orphans.filter_map(|body| self.promised.get(&body).cloned()).collect()
     }
 
-    /// A mark is written. Names the requests whose newest record stands before the mark before it: they are written again.
+    /// Counts a new mark. Returns the requests to write again: those whose newest record precedes the previous mark.
     pub(crate) fn mark(&mut self) -> Vec<Sealed<Request>> {
         let previous = self.marks;
         self.marks += 1;
@@ -415,7 +420,7 @@ impl Pending {
         .collect()
     }
 
-    /// Forgets bodies under numbers that nobody can have come to, but for those that a batch names.
+    /// Drops the bodies with implausible session numbers, except those that a batch names.
     pub(crate) fn forget_unreached(&mut self, named: impl FnOnce() -> BTreeSet<Digest>) {
         if self.unreached.is_empty() {
             return;
@@ -438,12 +443,12 @@ impl Pending {
         Ok(true)
     }
 
-    /// A mark was read.
+    /// Counts a mark during replay.
     pub(crate) const fn marked(&mut self) {
         self.marks += 1;
     }
 
-    /// The record of a request was read. Whether its client was answered does not stand there.
+    /// Replays the record of a request. The record does not say whether it was promised, so it counts as promised.
     pub(crate) fn renew(&mut self, digest: Digest) {
         if let Some(waiting) = self.bodies.get_mut(&digest) {
             waiting.marks = self.marks;
@@ -469,7 +474,7 @@ impl Pending {
         self.bodies.insert(digest, Waiting { request, since: now, turn, marks: self.marks });
     }
 
-    /// Does no more wait than may, beside what batches need?
+    /// Whether the promised requests are within the total bound.
     pub(crate) fn is_within(&self, limits: &Limits) -> bool {
         self.bytes - self.unpromised_bytes + self.promised_bytes <= self.bytes_max(limits)
     }
@@ -492,15 +497,15 @@ impl Pending {
     }
 }
 
-/// What a request takes of the room that its client and all of them have.
+/// What a request counts against its client's share and the total bound.
 fn cost(request: &Sealed<Request>) -> usize {
     request.bytes().len() + REQUEST_COST
 }
 
-/// Memory that a request takes beside its own bytes, about a sixth more than was measured: many small ones fill it, too.
+/// The memory overhead of a request, about a sixth more than was measured. It bounds the number of small requests.
 const REQUEST_COST: usize = 1 << 10;
 
-/// Requests that other replicas hold and this one does not stand before every request.
+/// Allows for requests that the leader holds and this replica does not, which may precede any request.
 const TURN_SLACK: u64 = 64;
 
 #[cfg(test)]
@@ -559,7 +564,8 @@ mod tests {
         assert_eq!(pending.size(), (3, 3 * (size - REQUEST_COST)));
     }
 
-    /// Every correct replica can be full of requests that only it holds, and must take in what another one proposes all the same.
+    /// Every correct replica can be full of requests that only it holds, and must still admit what another one
+    /// proposes.
     #[test]
     fn what_only_some_replicas_hold_keeps_no_batch_from_being_completed() {
         let size = cost(&request(1, 1, b"x"));

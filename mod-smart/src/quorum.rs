@@ -4,12 +4,12 @@
 //! (thesis 5.3, appendix C) need `n = 3f + 1 + delta` exactly and scale its weights by `f` to stay in integers:
 //! `V_max = f + delta` on `2f` replicas, `V_min = f` on the rest, `Q_v = 2f(f + delta) + f`.
 //!
-//! Where replicas only crash, `f = floor((n-1)/2)` and `Q = floor(n/2) + 1`; with weights `n = 2f + 1 + delta`, `f` replicas
-//! are heavy and `Q_v = f(f + delta) + f`.
+//! Where replicas only crash, `f = floor((n-1)/2)` and `Q = floor(n/2) + 1`; with weights `n = 2f + 1 + delta`, `f`
+//! replicas are heavy and `Q_v = f(f + delta) + f`.
 //!
 //! Three thresholds exist. A *quorum* is counted by weight. *Any correct* (`f + 1`: enough that one of them is correct)
-//! and *all correct* (`n - f`: as many as one may wait for) are counted by heads. Two more follow from the fault model: how
-//! many votes bind an instance, and how many equal blocks are one to deliver.
+//! and *all correct* (`n - f`: the most that a replica may wait for) count replicas. Two more follow from the fault
+//! model: how many votes bind an instance, and how many equal copies make a block final.
 
 use crate::id::{GroupId, Regency, ReplicaId};
 pub use crate::voters::Voters;
@@ -21,14 +21,15 @@ pub struct Weight(pub u32);
 /// What a faulty replica may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultModel {
-    /// Anything.
+    /// A faulty replica may behave arbitrarily.
     #[default]
     Byzantine,
-    /// Nothing: it crashes, and comes back with its memory. Whoever lies breaks the group.
+    /// A faulty replica only crashes, and restarts with its disk. One malicious replica breaks the group.
     Crash,
 }
 
-/// The membership of one ordering group, fixed for the life of the group: members, weights, fault model, order of leaders.
+/// The membership of one ordering group, fixed for the life of the group: members, weights, fault model, order of
+/// leaders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     group: GroupId,
@@ -40,7 +41,7 @@ pub struct View {
     leaders: Vec<ReplicaId>,
 }
 
-/// Most replicas a view can have; a [`Voters`] set is one machine word of this many bits.
+/// Most replicas a view can have; a [`Voters`] set is a bit mask of this width.
 pub const REPLICAS_MAX: usize = 128;
 
 /// Why a view cannot be built.
@@ -150,25 +151,25 @@ impl View {
         Ok(self)
     }
 
-    /// The ordering group this is the membership of.
+    /// The id of the ordering group.
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
     }
 
-    /// Number of replicas.
+    /// The number of replicas in the group.
     #[must_use]
     pub fn n(&self) -> usize {
         self.weights.len()
     }
 
-    /// How many of them may be faulty.
+    /// The number of faulty replicas that the group tolerates.
     #[must_use]
     pub const fn f(&self) -> usize {
         self.faults
     }
 
-    /// What a faulty one may do.
+    /// The kind of faults that the group tolerates.
     #[must_use]
     pub const fn fault_model(&self) -> FaultModel {
         self.model
@@ -180,7 +181,7 @@ impl View {
         self.quorum
     }
 
-    /// What this member weighs in a quorum; nothing if it is none.
+    /// The voting weight of a replica; zero if it is no member.
     #[must_use]
     pub fn weight(&self, replica: ReplicaId) -> Weight {
         self.weights.get(replica.index()).copied().unwrap_or_default()
@@ -191,7 +192,7 @@ impl View {
         (0..self.weights.len() as u16).map(ReplicaId)
     }
 
-    /// Is this one of the members?
+    /// Whether the replica is a member.
     #[must_use]
     pub fn has(&self, replica: ReplicaId) -> bool {
         replica.index() < self.weights.len()
@@ -203,27 +204,27 @@ impl View {
         self.leaders[(regency.0 % self.leaders.len() as u64) as usize]
     }
 
-    /// The lowest regency after this one that `leader` leads. `None` if it is no member, or the numbers end.
+    /// The lowest regency after this one that `leader` leads. `None` if it is no member, or on overflow.
     #[must_use]
     pub fn next_led_by(&self, leader: ReplicaId, after: Regency) -> Option<Regency> {
         let mut later = (1..=self.n() as u64).map_while(|more| after.0.checked_add(more)).map(Regency);
         later.find(|&regency| self.leader(regency) == leader)
     }
 
-    /// Do these voters carry the weight of a quorum? Two quorums share a correct replica.
+    /// Whether these voters carry the weight of a quorum. Two quorums share a correct replica.
     #[must_use]
     pub fn is_quorum(&self, voters: Voters) -> bool {
         self.weight_of(voters) >= self.quorum
     }
 
-    /// Must replicas tell each other what they wrote before it binds? Where nobody lies the word of the leader is enough.
+    /// Whether the protocol has a WRITE phase. In crash-only mode the leader's proposal is enough.
     #[must_use]
     pub fn has_writes(&self) -> bool {
         self.model == FaultModel::Byzantine
     }
 
-    /// Do the WRITEs of these voters bind an instance? Where nobody lies whoever says that a batch was proposed is believed:
-    /// no vote is needed.
+    /// Whether the WRITEs of these voters bind an instance. In crash-only mode no vote is needed, because a replica
+    /// that reports a proposal is trusted.
     #[must_use]
     pub fn is_certificate(&self, voters: Voters) -> bool {
         match self.model {
@@ -232,8 +233,8 @@ impl View {
         }
     }
 
-    /// Have enough replicas pushed a decided block that it is the one? Where nobody lies the first has told the truth. What
-    /// peers ask of its signatures is another matter.
+    /// Whether enough replicas have pushed a decided block to make it final. In crash-only mode one is enough. The
+    /// signatures that peers require are a separate matter.
     #[must_use]
     pub fn is_delivery_quorum(&self, voters: Voters) -> bool {
         match self.model {
@@ -242,8 +243,8 @@ impl View {
         }
     }
 
-    /// Are these enough for a new group to begin? Where a fault is tolerated and anybody may lie a quorum is; else nobody can tell
-    /// a member that comes late from one that forgot what it said, and all of them begin together.
+    /// Whether these members are enough for a new group to begin. A Byzantine view with `f > 0` needs a quorum. Any
+    /// other view needs all members, because a late member cannot be distinguished from one that lost its votes.
     #[must_use]
     pub fn is_founding_quorum(&self, voters: Voters) -> bool {
         match self.model {
@@ -252,9 +253,10 @@ impl View {
         }
     }
 
-    /// Do these voters share a replica that remembers with every quorum, if one of them forgot whatever it said? That one
-    /// counts towards `f`, so a quorum will do, unless replicas only crash: then two quorums may share that one alone, and so
-    /// many are heard that the others with it are none. Where no fault is tolerated everybody must be heard.
+    /// Whether every quorum shares a replica with an intact journal with these voters, if one of them lost its disk.
+    /// That replica counts towards `f`, so a quorum is enough in a Byzantine view. In crash-only mode two quorums may
+    /// share only that replica, so the non-voters together with it must not be a quorum. With `f = 0` all replicas are
+    /// needed.
     #[must_use]
     pub fn is_quorum_of_witnesses(&self, voters: Voters) -> bool {
         if self.faults == 0 {
@@ -272,13 +274,13 @@ impl View {
         }
     }
 
-    /// Are these enough heads (`f + 1`) that one of them is correct?
+    /// Whether these are at least `f + 1` replicas, so that one of them is correct.
     #[must_use]
     pub fn is_any_correct(&self, voters: Voters) -> bool {
         self.heads(voters) > self.faults
     }
 
-    /// Are these as many heads (`n - f`) as one may wait for? Where no fault is tolerated a quorum is waited for instead.
+    /// Whether these are at least `n - f` replicas, the most that one may wait for. With `f = 0` a quorum is enough.
     #[must_use]
     pub fn is_all_correct(&self, voters: Voters) -> bool {
         if self.faults == 0 { self.is_quorum(voters) } else { self.heads(voters) >= self.n() - self.faults }

@@ -1,4 +1,4 @@
-//! What a replica must not forget: the records of its journal, and their bytes.
+//! The records of a replica's journal (write-ahead log), with their encoding.
 
 use bytes::Bytes;
 
@@ -16,42 +16,42 @@ use crate::synchronization::Sync;
 pub enum Record {
     /// A request whose body this replica has promised to hold.
     Body(Sealed<Request>),
-    /// A proposal this replica made as leader, or wrote for. After a restart it makes, or writes for, no other in that
-    /// instance and epoch, and can tell others what the batch was.
+    /// A proposal that this replica made as leader, or voted for. After a restart it makes or votes for no other in
+    /// that instance and epoch, and can send the batch to others.
     Proposed(Propose),
     /// A vote this replica casts. After a restart it casts no other of that kind for that instance and epoch.
     Voted(Vote),
     /// A WRITE certificate this replica has seen: a later regency must learn of it.
     Certified(WriteCertificate),
-    /// A decision: its proof and the digests of its requests, whose bodies stand earlier in the journal.
+    /// A decision: its proof and the digests of its requests, whose bodies are earlier in the journal.
     Decided(Decided),
     /// The highest regency this replica asked the others to enter.
     Stopped(Regency),
-    /// The regency this replica entered, before it has seen its SYNC. Nothing of an earlier one is voted for any more.
+    /// The regency that this replica entered, before its SYNC. The replica no longer votes in earlier ones.
     Entered(Regency),
     /// The SYNC with which a regency began here.
     Synced(Sync),
-    /// The state this replica had after an instance, as it told the others.
+    /// This replica's checkpoint vote.
     Checkpointed(CheckpointVote),
-    /// A checkpoint that a quorum has.
+    /// A checkpoint that a quorum signed.
     Stable(StableCheckpoint),
-    /// A checkpoint was asked for here: whatever recovery from it needs stands after the mark before this one.
+    /// A checkpoint was requested here. All records that recovery from it needs follow the previous mark.
     Mark(InstanceId),
-    /// The disk was lost before this record: nothing may be said before what is known then.
+    /// The disk was lost before this record. The replica is non-voting until it is readmitted.
     Silent(Silence),
-    /// What was said before the disk was lost can do no harm any more: this replica speaks again.
+    /// The votes lost with the disk can do no more harm: this replica votes again.
     Readmitted,
-    /// Where replicas only crash: this member asked with this number what is known of it, and was answered. Of the replica itself it
-    /// says that everybody else whom it answered stands in this journal.
+    /// Crash-only mode: this member's probe with this nonce was answered. A record that names the replica itself means
+    /// that the journal holds every probe that it answered.
     Answered(ReplicaId, u64),
 }
 
-/// What a replica whose disk was lost knows about when it may speak again.
+/// The readmission progress of a replica that lost its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Silence {
-    /// The number of its question to the others.
+    /// The nonce of its probe.
     pub nonce: u64,
-    /// What their answers come to, once a quorum answered.
+    /// The point that it must pass, once a quorum has replied.
     pub until: Option<Until>,
 }
 
@@ -67,7 +67,7 @@ pub struct Until {
 /// The digests of a decided batch, with the proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decided {
-    /// Quorum of ACCEPTs.
+    /// The quorum of ACCEPTs that decided the batch.
     pub proof: Proof,
     /// The requests of the batch, in order.
     pub requests: Vec<Digest>,
@@ -142,7 +142,7 @@ impl Record {
         writer.finish()
     }
 
-    /// The same in two parts that follow each other: a body is one by itself, and is not copied.
+    /// The same encoding in two consecutive parts, so that a request body is not copied.
     #[must_use]
     pub fn encode_in_parts(&self) -> [Bytes; 2] {
         match self {

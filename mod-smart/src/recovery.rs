@@ -1,8 +1,8 @@
-//! Starting again from a checkpoint and the journal, record by record.
+//! Crash recovery: rebuilds a replica by replaying the journal on top of a checkpoint.
 //!
-//! What was said before the crash is said again and nothing else: proposals and votes are re-sent as recorded, bodies
-//! that were promised wait again, decisions after the checkpoint are delivered again to the application that was
-//! restored to it. The regency is the one that was entered last, with its SYNC or without.
+//! The replica repeats what it sent before the crash, and nothing else. Proposals and votes are resent as recorded.
+//! Promised bodies return to the pool. Decisions after the checkpoint are delivered again, to an application that was
+//! restored to the checkpoint. The regency is the last one entered, with or without its SYNC.
 
 use std::collections::BTreeMap;
 
@@ -31,31 +31,30 @@ use crate::synchronization::Sync;
 pub struct Restored {
     /// The instance after which it was taken.
     pub instance: InstanceId,
-    /// The windows, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave them.
+    /// The session windows, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave them.
     pub sessions: Bytes,
     /// The manifest of the state.
     pub manifest: Manifest,
     /// The certificate of the newest state that has one: this state, or an older one.
     pub stable: Option<StableCheckpoint>,
-    /// Older states that are kept too. The newest need not be stable: then one of these is what can be given to whoever is far
-    /// behind.
+    /// Older states that are also kept. If the newest is not stable, one of these serves state transfers.
     pub older: Vec<(InstanceId, Manifest)>,
 }
 
-/// A replica that reads its journal.
+/// A replica that is replaying its journal.
 #[derive(Debug)]
 pub struct Recovered {
     replica: Replica,
     log: Log,
-    /// The checkpoint whose certificate the shell has.
+    /// The checkpoint whose certificate the host has stored.
     kept_stable: Option<InstanceId>,
     /// A checkpoint was due after this instance, and its mark was not read yet.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
     answered: Vec<(ReplicaId, u64)>,
-    /// Bodies of clients that are forgotten, as far as no decision names them.
+    /// Bodies of ended sessions that no decision has named so far.
     ended: BTreeMap<Digest, Sealed<Request>>,
-    /// Was there anything to start from?
+    /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
     proposed: Vec<Propose>,
     voted: Vec<Vote>,
@@ -65,10 +64,10 @@ pub struct Recovered {
     sync: Option<Sync>,
 }
 
-/// Why a journal does not fit.
+/// Why recovery failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
-    /// The checkpoint's windows do not decode.
+    /// The checkpoint's session windows do not decode.
     #[error("the checkpoint after instance {0} is not readable: {1}")]
     Checkpoint(InstanceId, CodecError),
     /// A decision is missing between the checkpoint (or the decision before) and this one.
@@ -79,12 +78,12 @@ pub enum RecoveryError {
         /// The next one found.
         found: InstanceId,
     },
-    /// A decision names a body that stands nowhere before it.
+    /// A decision names a body that no earlier record holds.
     #[error("instance {instance} names request {digest}, whose body is not in the journal")]
     Body {
-        /// The instance.
+        /// The instance of the decision.
         instance: InstanceId,
-        /// The missing body.
+        /// The digest of the missing body.
         digest: Digest,
     },
 }
@@ -132,8 +131,8 @@ impl Recovered {
         })
     }
 
-    /// Reads one record, in journal order. The journal may begin in the middle, where it was cut, and may lack decisions
-    /// that the checkpoint stands for. The only actions are deliveries, and checkpoints to take again.
+    /// Replays one record, in journal order. The journal may start where it was truncated, and may lack decisions that
+    /// the checkpoint covers. The only actions are deliveries, and checkpoints to take again.
     ///
     /// # Errors
     /// The journal does not continue the checkpoint, or contradicts itself.
@@ -152,7 +151,7 @@ impl Recovered {
                         self.replica.pending.adopt_orphans([request.clone()]);
                         self.ended.insert(request.digest(), request);
                     }
-                    // It was asked for in our own name, and ordered.
+                    // This replica resubmitted the orphan, and it was ordered.
                     Standing::Ordered if id.client == Client::Replica(self.replica.me) => {
                         self.replica.pending.keep_promise(&request);
                     }
@@ -193,7 +192,7 @@ impl Recovered {
         Ok(())
     }
 
-    /// Ends the reading: the replica, and what it says again.
+    /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
         let replica = &mut self.replica;
@@ -245,9 +244,9 @@ impl Recovered {
         self.replica
     }
 
-    /// Ends the reading for a replica whose journal was lost or is damaged: nothing of it was replayed, so it does not know
-    /// what it has said, and is silent until that can do no harm. The number tells the answers to its question from those
-    /// to an earlier one: no two losses have the same.
+    /// Ends the recovery of a replica whose journal is lost or damaged, so that nothing was replayed. The replica does
+    /// not know its earlier votes and is non-voting until it is readmitted. `nonce` identifies the replies to its probe
+    /// and must differ for every disk loss.
     #[must_use]
     pub fn finish_silent(mut self, nonce: u64, actions: &mut Vec<Action>) -> Replica {
         let silence = Silence { nonce, until: None };
@@ -295,12 +294,12 @@ impl Recovered {
     }
 }
 
-/// What the journal can give of the decision log.
+/// The range of decisions that the journal can serve.
 #[derive(Debug, Default)]
 struct Log {
     /// The first and the last decision in it.
     range: Option<(InstanceId, InstanceId)>,
-    /// The last instance that is missing between two decisions: a state was taken over there.
+    /// The last instance that is missing between two decisions, because of a state transfer.
     gap: InstanceId,
     marks: usize,
     second_mark: InstanceId,
@@ -316,8 +315,8 @@ impl Log {
         self.range = Some((first, last.max(instance)));
     }
 
-    /// Decisions up to here may be missing, or their bodies may. A journal that was cut holds three marks at least, and the
-    /// bodies of every decision after its second one.
+    /// The last instance whose decision or bodies may be missing. A truncated journal holds at least three marks, and
+    /// the bodies of every decision after its second one.
     fn start(&self, delivered: InstanceId) -> InstanceId {
         let Some((first, last)) = self.range else { return delivered };
         if last < delivered {
@@ -348,7 +347,7 @@ mod tests {
         (recovered.finish(&mut actions), actions)
     }
 
-    /// A frontend is forgotten when more than so many others were active since, and then no number of its old session counts.
+    /// A frontend is evicted when more than `CLIENTS_MAX` others were active since, and its session ends then.
     #[test]
     fn what_a_forgotten_frontend_was_promised_is_taken_over() {
         let request = |name: u16, sequence: u64| {
@@ -381,7 +380,7 @@ mod tests {
         }
     }
 
-    /// The first release took any session number, so its journals hold some that no client can have come to.
+    /// The first release accepted any session number, so its journals may hold implausibly high ones.
     #[test]
     fn a_journal_with_a_session_from_the_far_future_is_read_whole() {
         let client = Client::Frontend(FrontendId([7; 32]));

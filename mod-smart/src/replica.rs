@@ -1,9 +1,9 @@
 //! One member of an ordering group: Mod-SMaRt (thesis, algorithms 1 to 4) over VP-Consensus.
 //!
-//! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is total:
-//! no event fails, blocks or panics. Files of its `impl`: this one holds the surface and delivery; `replica/` holds
-//! one file for each conversation: ordering an instance, judging and changing the leader, repairing links and bodies,
-//! handing over, catching up, checkpoints, taking over a state, coming back with a lost disk.
+//! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is
+//! total: no event fails, blocks or panics. This file holds event dispatch and delivery. `replica/` holds the parts,
+//! and one file for each sub-protocol: ordering, leader timeout, synchronization, retransmission, hand-over, catch-up,
+//! checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
 mod behind;
 mod checkpoints;
@@ -45,7 +45,7 @@ pub struct Replica {
     pub(crate) regencies: synchronization::Regencies,
     /// The last delivered instance.
     pub(crate) delivered: InstanceId,
-    /// Why others must believe that.
+    /// The proofs of the last deliveries.
     pub(crate) history: history::History,
     pub(crate) instances: Instances,
     pub(crate) pending: Pending,
@@ -62,14 +62,15 @@ pub struct Replica {
     promises: promises::Promises,
     pub(crate) hand_overs: hand_over::HandOvers,
     pub(crate) status_due: Time,
-    /// Sessions have ended since then whose requests were not looked for.
+    /// When a session ended whose requests were not yet removed from the pool.
     ended_at: Option<Time>,
-    /// What no batch needed was let go of when so much was delivered, in this regency. Until either changes there is no more of it.
+    /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
+    /// either changes.
     made_room_at: Option<(InstanceId, Regency)>,
 }
 
 impl Replica {
-    /// A replica at the beginning of its group's life.
+    /// A replica of a new group, with an empty history.
     ///
     /// # Panics
     /// `me` is no member of the view, or a limit contradicts another: a mistake of the program, not of its input.
@@ -106,7 +107,7 @@ impl Replica {
         }
     }
 
-    /// Hears one event and appends what to do about it, in order.
+    /// Handles one event and appends the resulting actions, in order.
     pub fn handle(&mut self, now: Time, event: Event, actions: &mut Vec<Action>) {
         self.start_clocks(now);
         self.remove_ended_when_due(now);
@@ -125,16 +126,15 @@ impl Replica {
         debug_assert!(self.invariants().is_ok(), "{:?}", self.invariants());
     }
 
-    /// Requests whose clients were told that they are held, and whose sessions ended before they were ordered: so many of those that
-    /// were not given away yet. Whoever hosts a replica asks for the same bodies as a client of its own; until they are held for that
-    /// client they stay in the journal and take up room. Every replica that held one does so: what comes more than once is for the
-    /// application to tell.
+    /// Takes up to `count_max` new orphans: requests that were answered `Held` and whose sessions ended before they
+    /// were ordered. The host resubmits their bodies as a client of its own. Until then they stay in the journal and
+    /// count against the pool's bound. Every replica that held one does so; the application must detect the duplicates.
     pub fn take_orphans(&mut self, count_max: usize) -> Vec<Sealed<Request>> {
         self.pending.take_orphans(count_max)
     }
 
-    /// Lets go of requests whose sessions have ended. It looks at all that wait, and whoever has many names can end one in every
-    /// instance, so this is done now and then.
+    /// Drops the requests of ended sessions. This scans the whole pool, and a client with many identities can end a
+    /// session in every instance, so it is rate-limited.
     fn remove_ended_when_due(&mut self, now: Time) {
         if self.ended_deadline().is_some_and(|due| now >= due) {
             self.ended_at = None;
@@ -146,7 +146,7 @@ impl Replica {
         Some(self.ended_at?.after(self.limits.fetch_interval))
     }
 
-    /// When the replica wants to be woken. A pure function of its state: nothing is ever cancelled.
+    /// When the replica needs [`Event::Wake`]. A pure function of its state, so no timer is ever cancelled.
     #[must_use]
     pub fn deadline(&self) -> Time {
         let fetch = self.fetching.deadline();
@@ -172,19 +172,19 @@ impl Replica {
         self.regencies.current
     }
 
-    /// Has that regency begun here, or does its SYNC still fail to come?
+    /// Whether that regency has begun here, that is, its SYNC has arrived.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.regencies.is_synced()
     }
 
-    /// Why this replica last asked for another regency, or was led into it.
+    /// Why this replica last asked for another regency, or followed others into it.
     #[must_use]
     pub const fn last_stop_reason(&self) -> Option<StopReason> {
         self.regencies.reason
     }
 
-    /// Who leads that regency.
+    /// The leader of the current regency.
     #[must_use]
     pub fn leader(&self) -> ReplicaId {
         self.view.leader(self.regencies.current)
@@ -196,19 +196,19 @@ impl Replica {
         self.pending.size()
     }
 
-    /// Since when the request that waits longest has waited.
+    /// The arrival time of the oldest pending request.
     #[must_use]
     pub fn oldest_pending(&self) -> Option<Time> {
         self.pending.oldest()
     }
 
-    /// The lowest number under which this client can begin a session: what it is to be told when its own has ended.
+    /// The lowest session number that this client can start. The host tells it to a client whose session has ended.
     #[must_use]
     pub fn lowest_session(&self, client: Client) -> SessionId {
         self.sessions.lowest_session(client)
     }
 
-    /// Is a state being taken over that the log no longer leads to?
+    /// Whether a state transfer is in progress.
     #[must_use]
     pub fn is_transferring(&self) -> bool {
         self.transfer.deadline().is_some() || self.is_installing()
@@ -267,15 +267,15 @@ impl Replica {
         }
     }
 
-    /// Alg. 1 lines 3 to 5: a request joins the pending ones; its client learns what became of it. The body is made
-    /// durable first, so an answer of `Held` is a promise that survives a crash.
+    /// Alg. 1 lines 3 to 5: adds a request to the pool and answers its client. The body is made durable first, so an
+    /// answer of `Held` is a promise that survives a crash.
     fn on_request(&mut self, now: Time, request: &Sealed<Request>, actions: &mut Vec<Action>) {
         let (id, digest) = (request.value().id, request.digest());
         let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked };
         let answer = match self.admit(now, request, entrance) {
             Ok(is_new) => {
                 self.promises.regain(digest);
-                // Something may be kept because a batch names it, and will never be ordered for its client all the same.
+                // A body may be kept because a batch names it, although it will never be ordered for its client.
                 let is_open = self.sessions.standing(id) != Standing::Ended && self.sessions.reaches(id);
                 let has_room = !is_open || self.pending.promise(digest, &self.limits);
                 if is_new {
@@ -293,7 +293,7 @@ impl Replica {
         actions.push(Action::Answer(id, digest, answer));
     }
 
-    /// Takes a request in. What a batch needs takes the place of what none needs any more.
+    /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.
     pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, entrance: Entrance) -> Result<bool, Answer> {
         let admitted = self.pending.admit(now, request, entrance, &self.sessions, &self.limits);
         if entrance != Entrance::Needed || admitted != Err(Answer::Overloaded) {
@@ -303,7 +303,7 @@ impl Replica {
         if self.made_room_at.replace(now_open) != Some(now_open) {
             self.pending.make_room(&instance::named(&self.instances));
         }
-        // Others may hold what they wrote for batches that were never decided, each something else, up to the brim.
+        // Each replica's pool may be full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());
         let is_next = next.is_some_and(|next| next.incomplete().any(|it| it.missing.contains(&request.digest())));
         let entrance = if is_next { Entrance::NeededNext } else { Entrance::Needed };
@@ -335,10 +335,10 @@ impl Replica {
         }
     }
 
-    /// Gives the application one decision, and keeps its record. Delivery need not wait for the record: the ACCEPTs of a
-    /// quorum are durable, so after any crash the same batch is decided again. What a checkpoint stands in for is durable
-    /// before it. The requests of a batch that were ordered before are left out by a rule that depends on the delivered
-    /// sequence alone.
+    /// Delivers one decision to the application and journals it. Delivery need not wait for the record: the ACCEPTs of
+    /// a quorum are durable, so the same batch is decided again after any crash. The records that a checkpoint covers
+    /// are durable before it. Requests that were ordered before are skipped, by a rule that depends only on the
+    /// delivered sequence.
     pub(crate) fn deliver(
         &mut self,
         now: Time,
@@ -359,7 +359,7 @@ impl Replica {
                 self.pending.keep_promise(&request);
                 requests.push(request);
             } else if is_promised && self.sessions.standing(id) == Standing::Ended {
-                // What stands before it in the batch has ended its session.
+                // An earlier request of the batch ended its session.
                 self.pending.adopt_orphans([request]);
             }
         }
@@ -399,12 +399,13 @@ impl Replica {
         }
     }
 
-    /// May this replica vote and propose: has its regency begun, and is nothing of its past unknown?
+    /// Whether this replica may vote and propose: its regency has begun, and it is neither silent nor installing a
+    /// state.
     pub(crate) fn is_voting(&self) -> bool {
         self.regencies.is_synced() && !self.is_silent() && !self.is_installing()
     }
 
-    /// May this instance be voted on now?
+    /// Whether this instance is in the window of open instances.
     pub(crate) fn is_open(&self, instance: InstanceId) -> bool {
         instance > self.delivered && instance.0 - self.delivered.0 <= self.limits.instances_open_max
     }
@@ -418,8 +419,9 @@ impl Replica {
         Some(self.instances.entry(id).or_default())
     }
 
-    /// Does whoever speaks of this instance show that it delivered long ago what is open here? Long enough to be sure, early
-    /// enough to find what is missing in the logs of the others, which hold a checkpoint interval at least.
+    /// Whether a message about this instance shows that its sender is far ahead. The distance is large enough to be
+    /// sure, and small enough that the others' logs, which hold at least a checkpoint interval, still have the missing
+    /// decisions.
     pub(crate) fn is_far_ahead(&self, id: InstanceId) -> bool {
         let early = (self.limits.instances_early_max / 2).min(self.limits.checkpoint_interval / 2);
         id.0 > self.delivered.0 + self.limits.instances_open_max + early

@@ -1,4 +1,4 @@
-//! A request: an envelope bundle or a command, as the protocol sees it. Origin, number, opaque bytes.
+//! A client's request as the protocol sees it: opaque bytes under an id.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -10,9 +10,9 @@ use crate::seal::{Domain, Keyring, Reject, Seal, Sealed, Signature, Signer};
 /// What a client asks to be ordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Under which name.
+    /// The client, session and sequence number.
     pub id: RequestId,
-    /// What the application will be given. An empty body asks for nothing: it closes a gap in a session.
+    /// The bytes for the application. An empty body is a no-op that closes a gap in a session.
     pub body: Bytes,
 }
 
@@ -46,7 +46,7 @@ impl Sealed<Request> {
     /// Checks a request that arrived as bytes: form, size and the client's signature.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The request is malformed or its signature is invalid.
     pub fn open(bytes: Bytes, group: GroupId, keyring: &dyn Keyring) -> Result<Self, Reject> {
         let (request, signature) = parse(bytes.clone())?;
         let digest = request.digest();
@@ -56,8 +56,8 @@ impl Sealed<Request> {
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
     }
 
-    /// Reads a request whose digest something stronger than its seal vouches for: our own journal, or a decision with
-    /// its proof.
+    /// Decodes a request without verifying its seal. For requests from the local journal, or from a decision with its
+    /// proof.
     ///
     /// # Errors
     /// The bytes are not a request.

@@ -1,7 +1,7 @@
-//! Authentication: only what has been checked enters the core.
+//! Authentication: only verified values enter the core.
 //!
-//! [`Sealed`] can be made in this crate alone, by functions that check. Every signature covers a domain that names the
-//! kind of statement and the ordering group, then the statement: one list, in [`Domain`].
+//! Only this crate can construct a [`Sealed`], in functions that verify or sign. Every signature covers a domain, which
+//! names the kind of statement and the ordering group, followed by the statement. [`Domain`] lists all kinds.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ pub struct Sealed<M> {
 /// How the origin of a sealed value is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seal {
-    /// It came over an authenticated link; whatever a third party must be convinced of is signed inside.
+    /// It came over an authenticated link. Parts that a third party must verify carry their own signatures.
     Link {
         /// The replica at the other end.
         sender: ReplicaId,
@@ -36,7 +36,7 @@ impl<M> Sealed<M> {
         Self { value, seal, bytes }
     }
 
-    /// The value.
+    /// The authenticated value.
     #[must_use]
     pub const fn value(&self) -> &M {
         &self.value
@@ -69,12 +69,12 @@ impl std::fmt::Debug for Signature {
     }
 }
 
-/// The public keys the core's messages are checked with. The node has real ones; the simulator has its own.
+/// The public keys that the core's messages are verified with. The node has real ones; the simulator has its own.
 pub trait Keyring {
-    /// Did this replica's vote key sign these bytes?
+    /// Whether this replica's vote key signed these bytes.
     fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool;
 
-    /// Did this client sign these bytes, and is it one we serve?
+    /// Whether this client signed these bytes and is allowed to submit requests.
     fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool;
 }
 
@@ -84,16 +84,16 @@ pub trait Signer {
     fn sign(&self, message: &[u8]) -> Signature;
 }
 
-/// Why something that arrived does not enter the core. Somebody else's fault, or nobody's: counted, never fatal.
+/// Why an input does not enter the core. It is never this replica's fault, so it is counted and never fatal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Reject {
-    /// It does not decode.
+    /// The bytes do not decode.
     #[error("malformed: {0}")]
     Malformed(#[from] CodecError),
     /// A signature does not verify.
     #[error("wrong signature")]
     Signature,
-    /// A vote shown by another replica than the voter, or a sender that is no member of the view.
+    /// A vote sent by a replica other than the voter, or a sender that is no member of the view.
     #[error("sender is not who may say this")]
     Sender,
     /// A certificate or proof without a quorum of distinct valid votes.
@@ -113,14 +113,15 @@ pub enum Domain {
     Write,
     /// An ACCEPT vote.
     Accept,
-    /// A STOPDATA.
+    /// The STOPDATA of a regency change.
     StopData,
     /// A checkpoint vote.
     Checkpoint,
 }
 
 impl Domain {
-    /// The bytes a signature covers: a fixed prefix, the kind, the group, and the parts, each of fixed length for its kind.
+    /// The bytes a signature covers: a fixed prefix, the kind, the group, and the parts, each of fixed length for its
+    /// kind.
     #[must_use]
     pub fn preimage(self, group: GroupId, parts: &[&[u8]]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);
@@ -140,7 +141,7 @@ impl Domain {
     }
 }
 
-/// Signs nothing: for tests of what has been verified before.
+/// Produces zero signatures, for tests that never verify them.
 #[cfg(test)]
 pub(crate) struct NoKey;
 

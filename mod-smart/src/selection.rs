@@ -1,15 +1,16 @@
 //! The one selection rule of the synchronization phase, as pure functions over the collects of a SYNC.
 //!
-//! *The valid WRITE certificate of the highest epoch among the collects binds the instance; if none of them has one, the
-//! instance is unbound.* A decision implies a quorum that held the certificate durably, and any `n - f` collects meet
-//! every quorum in a correct replica, so what was decided is always bound. Every replica computes this for itself.
+//! *The valid WRITE certificate of the highest epoch among the collects binds the instance; if none of them has one,
+//! the instance is unbound.* A decision implies a quorum that held the certificate durably, and any `n - f` collects
+//! intersect every quorum in a correct replica, so a decided batch is always bound. Every replica computes this for
+//! itself.
 //!
-//! That holds above the last delivery that the collects prove ([`base`]). Whoever delivered an instance shows no certificate for
-//! it any more, so an older certificate in another collect may be for another batch: up to the base only a proof counts,
-//! and where there is none the decision has to be fetched.
+//! That holds above the last delivery that the collects prove ([`base`]). A replica that delivered an instance no
+//! longer reports a certificate for it, so an older certificate in another collect may be for another batch. Up to the
+//! base only a proof counts, and without one the decision must be fetched.
 //!
-//! The collects were verified before: signatures, quorums, epochs below the regency, distinct senders, and that each proves the
-//! deliveries that were open beside its last one.
+//! The collects are already verified: signatures, quorums, epochs below the regency, distinct senders, and that each
+//! proves all deliveries in the window of its last one.
 
 use crate::certificate::{Proof, WriteCertificate};
 use crate::id::{Digest, InstanceId};
@@ -19,17 +20,17 @@ use crate::synchronization::{Claim, Evidence, SignedStopData};
 /// What the collects say about one instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binding<'a> {
-    /// It is decided.
+    /// The instance is decided, with this proof.
     Decided(&'a Proof),
     /// A quorum wrote this batch; no other may be proposed.
     Written(&'a WriteCertificate),
-    /// Nobody can have decided anything: any valid batch may be proposed. Up to the [`base`] it says only that no collect has
-    /// the proof of what was decided, and nothing may be proposed.
+    /// No replica can have decided, so any valid batch may be proposed. Up to the [`base`] it only means that no
+    /// collect has the proof of the decision, and nothing may be proposed.
     Unbound,
 }
 
 impl Binding<'_> {
-    /// The only batch that may be proposed, if there is such.
+    /// The digest of the only batch that may be proposed, if the instance is bound.
     #[must_use]
     pub const fn digest(&self) -> Option<Digest> {
         match self {
@@ -47,13 +48,13 @@ pub fn last_delivered(collects: &[SignedStopData]) -> &Evidence {
     collects.iter().map(|collect| &collect.data.delivered).max_by_key(|evidence| evidence.instance()).unwrap_or(START)
 }
 
-/// The last instance that is decided with all before it, as far as the collects prove: the new regency begins after it.
+/// The last instance that the collects prove decided together with all earlier ones. The new regency begins after it.
 #[must_use]
 pub fn base(collects: &[SignedStopData]) -> InstanceId {
     collects.iter().map(|collect| collect.data.delivered_through()).max().unwrap_or_default()
 }
 
-/// What binds this instance.
+/// Applies the selection rule to one instance.
 #[must_use]
 pub fn binding(instance: InstanceId, collects: &[SignedStopData]) -> Binding<'_> {
     let claims = || collects.iter().flat_map(|collect| &collect.data.claims).filter(|c| c.instance() == instance);
@@ -80,7 +81,7 @@ pub fn binding(instance: InstanceId, collects: &[SignedStopData]) -> Binding<'_>
     written.max_by_key(|certificate| certificate.epoch()).map_or(Binding::Unbound, Binding::Written)
 }
 
-/// Who wrote the batch of a certificate, and so knows it. One without votes is known to those who show it.
+/// The replicas that hold a certificate's batch: its voters or, if it has no votes, the replicas that reported it.
 #[must_use]
 pub fn holders(written: &WriteCertificate, collects: &[SignedStopData]) -> Voters {
     let voters = written.voters();
@@ -91,7 +92,7 @@ pub fn holders(written: &WriteCertificate, collects: &[SignedStopData]) -> Voter
     collects.iter().filter(|collect| collect.data.claims.iter().any(shows)).map(|collect| collect.sender).collect()
 }
 
-/// The highest instance that something binds; unbound ones below it are filled with batches that may be empty.
+/// The highest bound instance. Unbound instances below it are filled with batches that may be empty.
 #[must_use]
 pub fn highest_bound(collects: &[SignedStopData]) -> InstanceId {
     let claims = collects.iter().flat_map(|collect| &collect.data.claims).map(Claim::instance);

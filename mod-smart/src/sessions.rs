@@ -1,9 +1,9 @@
-//! Client windows: which requests have been ordered. Replicated state, changed by delivery alone.
+//! Client sessions, which de-duplicate requests. Replicated state, changed only by delivery.
 //!
-//! Sessions of a client are numbered by its start time, so they only grow. In each session a window slides over the
-//! numbers: its low edge is the lowest number *not yet ordered*, so a request that was acknowledged never slides out of
-//! it. What is forgotten (an old session, a client that was silent longest) leaves a floor behind: nothing at or below
-//! a floor is ever ordered again, so no replay succeeds.
+//! A client's sessions are numbered by its start time, so the numbers only grow. In each session a window slides over
+//! the sequence numbers. Its low edge is the lowest number *not yet ordered*, so an acknowledged request never slides
+//! out of it. Evicting an old session or the least recently active client raises a floor. No session at or below a
+//! floor is ever ordered again, so no replay succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub struct Sessions {
     clients: BTreeMap<Client, ClientSessions>,
     /// The same clients, by the last instance that ordered a request of each.
     activity: BTreeSet<(InstanceId, Client)>,
-    /// The greatest session of a client that was forgotten.
+    /// The greatest session of any evicted client.
     floor: SessionId,
     width: u64,
 }
@@ -39,7 +39,7 @@ struct Window {
     above: BTreeSet<Sequence>,
 }
 
-/// Where a request stands.
+/// The state of a request id in its client's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Not yet ordered, inside its window.
@@ -59,7 +59,7 @@ impl Sessions {
         Self { clients: BTreeMap::new(), activity: BTreeSet::new(), floor: SessionId(0), width }
     }
 
-    /// Where does this request stand?
+    /// Whether a request with this id can be ordered, and if not, why.
     #[must_use]
     pub fn standing(&self, id: RequestId) -> Standing {
         if id.sequence.0 == 0 {
@@ -76,15 +76,15 @@ impl Sessions {
         }
     }
 
-    /// Is the number of this request's session one that a client could have come to? Whoever is forgotten leaves its last one
-    /// behind as the floor, and a number at the end of the range would leave no room above it. So the floor creeps, and
-    /// whoever is told of it finds an open number just above.
+    /// Whether the request's session number is plausible. An evicted client's last session becomes the floor, and a
+    /// number at the end of the range would leave no room above it. So the floor may rise only in small steps, and a
+    /// client that learns it finds a valid number just above.
     #[must_use]
     pub fn reaches(&self, id: RequestId) -> bool {
         id.session.0 <= self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX)
     }
 
-    /// Does a session end when this request is ordered, because more would be open than are remembered?
+    /// Whether ordering this request evicts a session or a client.
     #[must_use]
     pub fn ends_another(&self, id: RequestId) -> bool {
         if self.standing(id) != Standing::Fresh {
@@ -105,8 +105,8 @@ impl Sessions {
         SessionId(ended.0.saturating_add(1))
     }
 
-    /// Marks a request as ordered by this instance. Says whether it was fresh; if not, nothing changes and the request
-    /// must be skipped.
+    /// Marks a request as ordered by this instance. Returns whether it was fresh; if not, nothing changes and the
+    /// request must be skipped.
     pub fn order(&mut self, id: RequestId, instance: InstanceId) -> bool {
         if self.standing(id) != Standing::Fresh {
             return false;
@@ -169,8 +169,8 @@ impl Sessions {
         writer.finish()
     }
 
-    /// Reads the state back, for windows of this width. Only the bytes that [`Sessions::encode`] gives are taken: a
-    /// quorum signs the digest of a state, and two encodings of one state would have two.
+    /// Decodes the state, for windows of this width. Accepts only the bytes that [`Sessions::encode`] produces: a
+    /// quorum signs the digest of a state, and two encodings would have two digests.
     ///
     /// # Errors
     /// The bytes are not such a state.
@@ -212,7 +212,7 @@ fn decode_client(reader: &mut Reader) -> Result<ClientSessions, CodecError> {
     Ok(ClientSessions { open: open.into_iter().collect(), ended, active })
 }
 
-/// The members of a set come in order, each once.
+/// Checks that the members of a set are strictly ascending.
 fn ascending<T: Ord>(members: impl Iterator<Item = T>) -> Result<(), CodecError> {
     if members.is_sorted_by(|before, after| before < after) { Ok(()) } else { Err(CodecError::Order) }
 }
@@ -262,8 +262,8 @@ mod tests {
         assert_eq!(sessions.standing(client(1)), Standing::Ordered);
     }
 
-    /// One client with a session number from the end of the range, or a clock that once stood in 2099, and then as many names as
-    /// are remembered.
+    /// One client uses a session number from the end of the range, or has a clock set to 2099. Then it uses enough
+    /// identities to evict all clients.
     #[test]
     fn no_session_number_shuts_out_those_who_come_later() {
         let named = |n: u64| {
@@ -279,7 +279,7 @@ mod tests {
         assert!(sessions.order(of(member, now, 1), InstanceId(1)));
         assert!(!sessions.reaches(of(named(1), u64::MAX, 1)), "such a request is not admitted");
         let mut instance = 1;
-        // The highest numbers that are taken, again and again.
+        // Uses the highest accepted numbers repeatedly.
         for round in 0..3 {
             let highest = sessions.floor.0.max(SESSION_LEAP_MAX) + SESSION_STEP_MAX;
             for n in 1..=CLIENTS_MAX as u64 + 1 {
@@ -295,7 +295,7 @@ mod tests {
         }
     }
 
-    /// Whoever was promised something in a session that ends has to be looked after then, and at no other time.
+    /// Orphans must be collected exactly when a session ends.
     #[test]
     fn it_is_known_before_when_a_session_ends() {
         let mut random = fastrand::Rng::with_seed(22);

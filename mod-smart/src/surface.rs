@@ -1,4 +1,4 @@
-//! Everything the protocol can hear and do.
+//! The outputs of a replica: the actions that its host performs.
 
 use crate::certificate::{Proof, Vote};
 use crate::checkpoint::{CheckpointVote, Manifest, StableCheckpoint};
@@ -9,121 +9,122 @@ use crate::request::Request;
 use crate::seal::{Sealed, Signer};
 use crate::synchronization::StopData;
 
-/// What the shell tells a replica.
+/// An input of [`crate::Replica::handle`].
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A client's request, sealed by it.
     Request(Sealed<Request>),
     /// A message of a replica of the group, this one included.
     Message(Sealed<Message>),
-    /// The link to this replica is up (again): it may have missed anything.
+    /// The link to this replica is up, perhaps again. Any earlier message to it may have been lost.
     Connected(ReplicaId),
     /// The checkpoint that [`Action::TakeCheckpoint`] asked for is durable, and this is its manifest.
     CheckpointTaken {
         /// The instance after which the state was taken.
         instance: InstanceId,
-        /// Manifest of [`crate::checkpoint::join_state`] of the windows and the application's snapshot.
+        /// Manifest of [`crate::checkpoint::join_state`] of the session windows and the application's snapshot.
         manifest: Manifest,
     },
     /// The state that [`Action::InstallState`] gave is durable, and the application continues from it.
     StateInstalled(InstanceId),
-    /// The decided sequence holds a hand-over by the leader of this regency. Told when it is delivered; told again, or too late,
-    /// it does nothing.
+    /// A hand-over by the leader of this regency was delivered. A repeated or late event does nothing.
     HandOver {
         /// The regency whose leader asked.
         regency: Regency,
-        /// Who is to lead instead.
+        /// The replica that is to lead next.
         to: ReplicaId,
     },
     /// The deadline that [`crate::Replica::deadline`] named has passed.
     Wake,
 }
 
-/// What a replica wants done, in order.
+/// An effect that the host must perform for a replica.
 ///
 /// **Actions run first to last. A [`Action::Persist`] is durable before any later `Sign`, `Send`, `Answer` or `Deliver`
-/// takes effect.** The shell may collect further actions while the disk works, but nothing overtakes a barrier.
+/// takes effect.** The host may collect further actions while the disk works, but nothing overtakes a barrier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Make this record durable.
     Persist(Record),
-    /// Sign this statement with the vote key and send it. What is addressed to this replica, too, comes back as an event.
+    /// Sign this statement with the vote key and send it. If this replica is a recipient, the message comes back as an
+    /// event.
     Sign(Recipients, Statement),
-    /// Send this message. Never fails: what is lost is sent again in answer to a [`crate::message::Status`].
+    /// Send this message. Never fails: a lost message is resent in reply to a [`crate::message::Status`].
     Send(Recipients, Message),
-    /// Tell the client what became of its request.
+    /// Send the client this answer to its request.
     Answer(RequestId, Digest, Answer),
     /// Give the application this decision. Called once for each instance, in order.
     Deliver(Decision),
-    /// Give the application this batch, in its place after what was given so far, but apart from what is decided: its
-    /// decision follows, or [`Action::Retract`]. Comes only with [`crate::Limits::tentative`].
+    /// Give the application this batch, after all earlier ones but apart from the decided state. Its decision or
+    /// [`Action::Retract`] follows. Occurs only with [`crate::Limits::tentative`].
     DeliverTentatively(Tentative),
-    /// Take back everything that was given tentatively and has not been delivered since.
+    /// Roll back all tentative deliveries that have not been decided since.
     Retract,
     /// Read decisions from `from` on out of the decision log, and send them to this replica with their proofs as one
     /// [`Message::Decisions`] of bounded size.
     SendDecisions {
-        /// Who asked.
+        /// The lagging replica.
         to: ReplicaId,
         /// The first instance it lacks.
         from: InstanceId,
     },
-    /// Keep the state after this instance: the application's, and the session windows given here. The shell makes it
-    /// durable when it likes and says so with [`Event::CheckpointTaken`]; recovery starts from the newest one. The
-    /// [`Record::Mark`] of this instance stands before it in the journal.
+    /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
+    /// durable asynchronously and then sends [`Event::CheckpointTaken`]; recovery starts from the newest one. The
+    /// [`Record::Mark`] of this instance precedes it in the journal.
     TakeCheckpoint {
         /// The instance after which the state is taken.
         instance: InstanceId,
         /// The replicated part of the core, for [`crate::Recovered`].
         sessions: bytes::Bytes,
     },
-    /// This checkpoint is stable: keep the certificate beside the state, and both until a newer state has its certificate.
+    /// This checkpoint is stable: keep the certificate beside the state, and both until a newer state has its
+    /// certificate.
     KeepStable(StableCheckpoint),
     /// Nothing in the journal before the [`Record::Mark`] of this instance is needed any more. Recovery starts from a
     /// later checkpoint that is durable.
     Truncate(InstanceId),
     /// Read this chunk of the checkpoint after `instance`, if it is still kept, and send it as [`Message::Chunk`].
     SendChunk {
-        /// Who asked.
+        /// The replica that requested the chunk.
         to: ReplicaId,
-        /// Which checkpoint.
+        /// The instance after which the checkpoint was taken.
         instance: InstanceId,
-        /// Which chunk of it.
+        /// The number of the chunk, from 0.
         index: u32,
     },
-    /// The group went on without this replica: make this state durable as the newest checkpoint, let the application
-    /// continue from it, and say [`Event::StateInstalled`]. Nothing is delivered before that.
+    /// Complete a state transfer: make this state durable as the newest checkpoint, load it into the application, and
+    /// send [`Event::StateInstalled`]. Nothing is delivered before that.
     InstallState {
-        /// Why it must be believed.
+        /// The certificate of the state.
         checkpoint: StableCheckpoint,
-        /// The windows, for [`crate::Recovered`].
+        /// The session windows, for [`crate::Recovered`].
         sessions: bytes::Bytes,
         /// The application's snapshot.
         application: bytes::Bytes,
     },
-    /// Somebody did what no correct replica does.
+    /// Report that a replica did something that no correct replica does.
     Report(Misbehaviour),
 }
 
-/// To whom a message goes.
+/// The recipients of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipients {
     /// Every replica of the view.
     All,
     /// Every replica of the view but this one.
     Others,
-    /// One replica.
+    /// Only the named replica.
     One(ReplicaId),
 }
 
-/// What a replica signs, because somebody who did not hear it must be convinced.
+/// A statement that a replica signs so that third parties can verify it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Statement {
     /// WRITE or ACCEPT: a quorum of them is a certificate.
     Vote(Vote),
-    /// STOPDATA: enough of them are a SYNC.
+    /// STOPDATA: `n - f` of them are a SYNC.
     StopData(StopData),
-    /// A quorum of them is a stable checkpoint.
+    /// A checkpoint vote: a quorum of them is a stable checkpoint.
     Checkpoint(CheckpointVote),
 }
 
@@ -139,14 +140,14 @@ impl Statement {
     }
 }
 
-/// What became of a request at this replica.
+/// A replica's answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Its body is durable here, or it has been ordered.
     Held,
-    /// Too much is waiting; to be sent again later.
+    /// The pool is full; the client should resend later.
     Overloaded,
-    /// Its number is at or beyond the end of its session's window; to be sent again later.
+    /// Its number is at or beyond the end of its session's window; the client should resend later.
     Window,
     /// Its session has ended; it will never be ordered.
     Stale,
@@ -155,7 +156,7 @@ pub enum Answer {
 /// A batch that a quorum has written: it will be decided, unless the regency ends too early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tentative {
-    /// Which instance it is about to be the decision of.
+    /// The instance that is about to decide it.
     pub instance: InstanceId,
     /// The regency in which the quorum wrote.
     pub regency: Regency,
@@ -168,29 +169,29 @@ pub struct Tentative {
 /// A decided batch, ready for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Which instance decided it.
+    /// The instance that decided the batch.
     pub instance: InstanceId,
-    /// In which epoch.
+    /// The epoch in which it was decided.
     pub epoch: Epoch,
-    /// Why everybody must believe it.
+    /// The quorum of ACCEPTs that proves the decision.
     pub proof: Proof,
-    /// The requests to execute, in order. What was ordered before, or fell outside its session, is left out by a rule
-    /// that every replica computes alike.
+    /// The requests to execute, in order. Duplicates and requests outside their session's window are left out, by a
+    /// rule that is the same on every replica.
     pub requests: Vec<Sealed<Request>>,
     /// How many requests of the batch were left out.
     pub skipped: usize,
 }
 
-/// Misbehaviour that was seen, for logs and counters.
+/// A report of misbehaviour, for logs and counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Misbehaviour {
-    /// Who.
+    /// The faulty replica.
     pub replica: ReplicaId,
-    /// What.
+    /// What the replica did.
     pub kind: MisbehaviourKind,
 }
 
-/// The kinds of misbehaviour the core can tell from bad luck.
+/// The kinds of misbehaviour that the core can distinguish from network faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MisbehaviourKind {
     /// Two proposals for one instance and epoch.
@@ -203,9 +204,9 @@ pub enum MisbehaviourKind {
     DoubleVote,
     /// A proposal that contradicts what the synchronization phase bound the instance to.
     UnboundProposal,
-    /// A chunk, a batch or a state that is not what its digest says.
+    /// A chunk, a batch or a state that does not match its digest.
     LyingHelper,
-    /// Its state after an instance is not that of the quorum. Reported of this replica itself, too.
+    /// The replica's state after an instance differs from the quorum's. A replica also reports this of itself.
     Diverged,
 }
 

@@ -1,8 +1,8 @@
-//! What the synchronization phase says: STOPDATA, and SYNC, which is nothing but enough of them (thesis, algorithm 3).
+//! The messages of the synchronization phase: STOPDATA, of which `n - f` form a SYNC (thesis, algorithm 3).
 //!
-//! A STOPDATA is signed and names the regency that its sender enters, so it cannot be shown again in another one. A SYNC is
-//! transferable: whoever sees one knows that its regency began, what every instance is bound to in it, and may jump
-//! there over any number of regencies. The leader adds no signature of its own: only it was sent the parts.
+//! A STOPDATA is signed and names the regency that its sender enters, so it cannot be replayed in another one. A SYNC
+//! is transferable: it proves that its regency began and what every instance is bound to, so a replica may skip any
+//! number of regencies to join it. The leader adds no signature of its own, because only it receives the parts.
 
 use crate::certificate::{Proof, WriteCertificate};
 use crate::checkpoint::StableCheckpoint;
@@ -12,10 +12,10 @@ use crate::limits::INSTANCES_OPEN_MAX;
 use crate::quorum::{REPLICAS_MAX, View, Voters};
 use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 
-/// Why everybody must believe that an instance was delivered.
+/// Verifiable evidence that an instance was delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Evidence {
-    /// Nothing was delivered yet: there is nothing to believe.
+    /// Nothing was delivered yet, which needs no evidence.
     #[default]
     Start,
     /// The proof of the decision.
@@ -35,7 +35,7 @@ impl Evidence {
         }
     }
 
-    /// Checks it.
+    /// Verifies the signatures and the quorum.
     ///
     /// # Errors
     /// A signature or the quorum is missing, or instance 0 claims to have been decided.
@@ -72,8 +72,8 @@ impl Evidence {
     }
 }
 
-/// What a replica knows of an instance beside its last delivered one, or after it. Knowing nothing has no claim: it is not
-/// written as a certificate of epoch 0, which is an epoch like any other.
+/// A replica's evidence about an instance before or after its last delivered one. An instance without evidence has no
+/// claim. It is not encoded as a certificate of epoch 0, because 0 is a valid epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The WRITE certificate of the highest epoch it holds.
@@ -92,8 +92,8 @@ impl Claim {
         }
     }
 
-    /// Could it be known when this regency was entered? A certificate of a later one must not bind what was left; a
-    /// decision is one in whatever epoch it was made, and others may have decided before this replica entered.
+    /// Whether the claim is admissible in a STOPDATA for this regency. A certificate must be from an earlier regency. A
+    /// decision is valid in any epoch, and others may have decided before this replica entered.
     fn is_before(&self, regency: Regency) -> bool {
         match self {
             Self::Written(certificate) => certificate.epoch() < regency.into(),
@@ -102,25 +102,25 @@ impl Claim {
     }
 }
 
-/// STOPDATA: where its sender stood when it entered a regency.
+/// STOPDATA: its sender's state when it entered a regency (PBFT: view-change).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StopData {
     /// The regency being entered.
     pub regency: Regency,
-    /// The last delivered instance, with the reason to believe it. While too few decisions have followed a state that was taken
-    /// over, or the beginning, that state.
+    /// The evidence for the last delivered instance. While too few decisions have followed a state transfer or the
+    /// start of the group, it is the evidence for that state instead.
     pub delivered: Evidence,
-    /// The proofs of the deliveries that were open beside the last one, and what is known of the open instances after it: at
-    /// most one claim for each instance, in order.
+    /// The proofs of the other deliveries in the last one's window, and the evidence about the open instances after it.
+    /// At most one claim for each instance, in order.
     pub claims: Vec<Claim>,
 }
 
-/// A STOPDATA under the vote key of its sender.
+/// A STOPDATA signed with the sender's vote key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedStopData {
-    /// What it says.
+    /// The content that the signature covers.
     pub data: StopData,
-    /// Who says it.
+    /// The replica that signed.
     pub sender: ReplicaId,
     /// The sender's signature.
     pub signature: Signature,
@@ -135,9 +135,9 @@ impl StopData {
         })
     }
 
-    /// Does the proof of the last delivery come with those of the instances that may have been open beside it, with a window
-    /// like this? It proves nothing about them, and a certificate that somebody else shows must not bind what was decided.
-    /// With a window of one nothing was open beside it, and replicas of the first release take no claim about what came before.
+    /// Whether the proof of the last delivery comes with the proofs of the earlier instances in its window. It proves
+    /// nothing about them, and another replica's certificate must not override their decisions. With a window of one
+    /// there are none, and replicas of the first release accept no claim about earlier instances.
     #[must_use]
     pub fn is_grounded(&self, window: u64) -> bool {
         if window == 1 {
@@ -166,8 +166,8 @@ impl StopData {
         Domain::StopData.preimage(group, &[&writer.finish()])
     }
 
-    /// Epochs below the regency, instances in order and inside the widest window around the last delivery, nothing but proofs
-    /// up to that, and everything under its signatures.
+    /// Verifies that epochs are below the regency, that instances are in order and within the widest window around the
+    /// last delivery, that claims up to that delivery are proofs, and that all signatures are valid.
     fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         self.delivered.verify(view, keyring)?;
         let last = self.delivered.instance();
@@ -222,7 +222,7 @@ impl SignedStopData {
     /// Checks the signature and everything inside.
     ///
     /// # Errors
-    /// The sender is no member or did not sign this, or a claim is not what it says.
+    /// The sender is no member or did not sign this, or a claim is invalid.
     pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         if !view.has(self.sender) || self.data.regency.0 == 0 {
             return Err(Reject::Sender);
@@ -245,26 +245,26 @@ impl SignedStopData {
     }
 }
 
-/// SYNC: the STOPDATA of as many replicas as one may wait for, all of one regency. Proves that the regency began.
+/// SYNC: the STOPDATA of `n - f` replicas, all of one regency. Proves that the regency began (PBFT: new-view).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sync {
     /// The regency that begins.
     pub regency: Regency,
-    /// What the replicas said when they entered it, in the order of the view.
+    /// The STOPDATA messages, in the order of the view.
     pub collects: Vec<SignedStopData>,
 }
 
 impl Sync {
-    /// Does every STOPDATA prove what was open beside its last delivery?
+    /// Whether every STOPDATA proves the window of its last delivery: see [`StopData::is_grounded`].
     #[must_use]
     pub fn is_grounded(&self, window: u64) -> bool {
         self.collects.iter().all(|collect| collect.data.is_grounded(window))
     }
 
-    /// Checks every STOPDATA, that all of them are of this regency, and that enough distinct replicas are heard.
+    /// Verifies every STOPDATA, that all are of this regency, and that they come from `n - f` distinct replicas.
     ///
     /// # Errors
-    /// Something of it is not so.
+    /// One of these checks fails.
     pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         let mut heard = Voters::NONE;
         for collect in &self.collects {
@@ -298,7 +298,7 @@ mod tests {
     use crate::id::{Client, Digest, Epoch};
     use crate::selection::Binding;
 
-    /// A signature is the first bytes of what was signed and the name of who did: nobody here forges.
+    /// A fake signature: the last bytes of the message and the signer's id. These tests forge none.
     struct Name(ReplicaId);
     struct Names;
 
@@ -345,7 +345,7 @@ mod tests {
         Claim::Decided(Proof::collect(InstanceId(1), Epoch(epoch), DIGEST, &votes))
     }
 
-    /// Published hole 6: what binds where replicas only crash is nothing where anybody may lie.
+    /// Published hole 6: a certificate that binds in crash-only mode is invalid in a Byzantine view.
     #[test]
     fn a_certificate_without_a_quorum_of_votes_binds_only_where_replicas_only_crash() {
         let certificate = |votes: usize| {
@@ -367,8 +367,8 @@ mod tests {
         assert_eq!(verify(certificate(3), &flat), Ok(()));
     }
 
-    /// Published hole 5. And found by the simulator: a replica that enters a regency late may have learnt of a decision of
-    /// that very regency; its STOPDATA was refused by everybody.
+    /// Published hole 5. Also, a replica that enters a regency late may already know a decision of that regency, and
+    /// its STOPDATA must be accepted.
     #[test]
     fn a_certificate_of_the_regency_being_entered_is_refused_and_a_decision_of_it_is_not() {
         let view = View::flat(GROUP, 4).unwrap();
@@ -379,7 +379,7 @@ mod tests {
         assert_eq!(verify(decided(2)), Ok(()));
     }
 
-    /// The proof of an instance proves nothing about those that were open beside it.
+    /// The proof of an instance proves nothing about the other instances in its window.
     #[test]
     fn a_last_delivery_counts_only_with_the_proofs_of_what_was_open_beside_it() {
         let proof = |instance| {
@@ -407,7 +407,7 @@ mod tests {
         assert_eq!(verify(written), Err(Reject::Certificate), "a certificate says nothing of what was delivered");
     }
 
-    /// An instance that somebody proves delivered without its own proof is not free, and no older certificate binds it.
+    /// An instance that is proven delivered without its own proof is not free, and no older certificate binds it.
     #[test]
     fn up_to_the_base_only_a_proof_binds() {
         let view_of = |delivered, claims| {
@@ -434,7 +434,7 @@ mod tests {
         assert_eq!(collect(0, 2, vec![claim]).verify(&view, &Names), Err(Reject::Signature));
     }
 
-    /// What was certified later was certified by replicas that knew of what had been certified before.
+    /// The replicas that voted for a later certificate knew of the earlier ones.
     #[test]
     fn of_several_certificates_the_one_of_the_highest_epoch_binds_and_a_decision_before_all() {
         let of = |claims: [Claim; 3]| {

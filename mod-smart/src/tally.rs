@@ -1,4 +1,4 @@
-//! Counts distinct voters for one digest and says *reached* exactly once. How many are enough is not known here.
+//! Counts distinct voters for a digest, reporting the threshold exactly once. The caller defines the threshold.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ pub(crate) struct Tally {
 /// What a vote did to a tally.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
-    /// It was there already, or it is one more and they are not enough, or enough were reached before.
+    /// The vote is a duplicate, or the threshold is not reached yet, or it was reached before.
     Waiting,
-    /// With it the votes for its digest are enough.
+    /// This vote reaches the threshold for its digest.
     Reached,
-    /// Its voter voted for another digest before; the first vote stands.
+    /// The voter voted for another digest before; the first vote counts.
     Double,
 }
 
@@ -37,7 +37,7 @@ impl Tally {
         Counted::Reached
     }
 
-    /// Who voted for this digest.
+    /// The replicas that voted for this digest.
     pub(crate) fn voters(&self, digest: Digest) -> Voters {
         self.votes.values().filter(|v| v.vote.digest == digest).map(|v| v.voter).collect()
     }
@@ -47,7 +47,7 @@ impl Tally {
         self.votes.values().filter(|v| v.vote.digest == digest).copied().collect()
     }
 
-    /// The vote this replica cast.
+    /// The vote of this voter.
     pub(crate) fn vote_of(&self, voter: ReplicaId) -> Option<SignedVote> {
         self.votes.get(&voter).copied()
     }

@@ -11,7 +11,7 @@ impl Voters {
     /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// Adds a replica; says whether it was new. Numbers beyond [`REPLICAS_MAX`] are never members.
+    /// Adds a replica and returns whether it was new. Numbers beyond [`REPLICAS_MAX`] are never members.
     pub fn insert(&mut self, replica: ReplicaId) -> bool {
         let Some(bit) = 1_u128.checked_shl(u32::from(replica.0)) else { return false };
         let new = self.0 & bit == 0;
@@ -19,7 +19,7 @@ impl Voters {
         new
     }
 
-    /// Is this replica in the set?
+    /// Whether this replica is in the set.
     #[must_use]
     pub fn contains(self, replica: ReplicaId) -> bool {
         1_u128.checked_shl(u32::from(replica.0)).is_some_and(|bit| self.0 & bit != 0)
@@ -31,7 +31,7 @@ impl Voters {
         self.0.count_ones() as usize
     }
 
-    /// Is the set empty?
+    /// Whether the set is empty.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         self.0 == 0

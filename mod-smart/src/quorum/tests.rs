@@ -1,4 +1,4 @@
-//! The numbers that views come to.
+//! Tests of the thresholds of views.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -76,7 +76,7 @@ fn the_heavy_one_of_four_replicas_that_only_crash_decides_with_any_other() {
     assert!(view.is_quorum([0, 1, 3].map(ReplicaId).into_iter().collect()));
 }
 
-/// Published hole 6: what is enough where nobody lies must never be where somebody may.
+/// Published hole 6: a threshold of crash-only mode must never apply in a Byzantine view.
 #[test]
 fn one_vote_binds_and_delivers_nothing_where_anybody_may_lie() {
     let one: Voters = [ReplicaId(0)].into_iter().collect();

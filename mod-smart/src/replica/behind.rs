@@ -1,4 +1,4 @@
-//! Catching up from the decision logs of others: decisions with proofs, in order. A liar costs a retry.
+//! Catch-up: fetches missing decisions with their proofs from other replicas. A faulty source costs one retry.
 
 use super::{Replica, send};
 use crate::allowance::Allowance;
@@ -9,25 +9,25 @@ use crate::record::{Decided, Record};
 use crate::seal::Sealed;
 use crate::surface::Action;
 
-/// What a peer last claimed, and what we last gave it.
+/// A peer's last reported progress, with the rate limits on what it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) delivered: InstanceId,
     served: Option<(InstanceId, Time)>,
-    /// How often it was answered a probe.
+    /// Replies to its probes.
     pub(crate) probes: Allowance,
-    /// Chunks that it was given.
+    /// Chunks sent to it.
     pub(crate) chunks: Allowance,
     /// Bytes of bodies, batches and manifests.
     pub(crate) bodies: Allowance,
-    /// How often it was told again what it lacked.
+    /// Retransmissions to it.
     pub(crate) repairs: Allowance,
 }
 
-/// Whether we are behind, since when, and whom we asked.
+/// The state of the current catch-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CatchingUp {
-    /// When to ask, or to ask somebody else.
+    /// When to ask the next peer.
     due: Option<Time>,
     asked: Option<ReplicaId>,
 }
@@ -37,12 +37,13 @@ impl CatchingUp {
         self.due
     }
 
-    /// Is this the replica whose answer we wait for?
+    /// Whether a reply from this peer is awaited.
     pub(crate) fn has_asked(&self, peer: ReplicaId) -> bool {
         self.asked == Some(peer)
     }
 
-    /// An instance was delivered in the ordinary way: whatever made us think that we lag has to show itself again.
+    /// An instance was delivered normally. A catch-up that has not started yet is cancelled until there is new evidence
+    /// of lag.
     pub(crate) const fn advanced(&mut self) {
         if self.asked.is_none() {
             self.due = None;
@@ -51,8 +52,8 @@ impl CatchingUp {
 }
 
 impl Replica {
-    /// Notes what a peer claims to have delivered. Being one decision behind for a moment is the normal case: only what
-    /// lasts a fetch interval is repaired here.
+    /// Records the last delivery that a peer reports. A brief lag is normal, so catch-up starts only after a fetch
+    /// interval.
     pub(super) fn heard_of(&mut self, now: Time, peer: ReplicaId, delivered: InstanceId) {
         self.peers.entry(peer).or_default().delivered = delivered;
         if delivered > self.delivered && self.catching_up.due.is_none() {
@@ -60,7 +61,7 @@ impl Replica {
         }
     }
 
-    /// A peer speaks of an instance far beyond ours, so it has delivered what lies before its window.
+    /// A peer sent a message about an instance far ahead, so it has delivered everything before that instance's window.
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
         self.heard_of(now, peer, delivered);
@@ -83,7 +84,7 @@ impl Replica {
         }
     }
 
-    /// We came further at one stroke: whoever is ahead still is asked for the rest.
+    /// Restarts the catch-up after a state transfer, with a peer that is still ahead.
     pub(super) fn catch_up_anew(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.catching_up = CatchingUp::default();
         if let Some(peer) = self.next_source() {
@@ -91,9 +92,9 @@ impl Replica {
         }
     }
 
-    /// Answers a replica that lacks decisions: with decisions, or, if they are no longer in our log, with a stable
-    /// checkpoint to go on from. It is served at once when it has come further since the last time, and at most twice in a
-    /// fetch interval otherwise. It may say so though it has not, so the shell gives no more than so many bytes in an interval.
+    /// Answers a lagging replica with decisions, or with a stable checkpoint if the log no longer has them. A replica
+    /// that has advanced since its last request is served at once, any other at most twice in a fetch interval. A
+    /// faulty replica can pretend to advance, so the host also limits the bytes per interval.
     pub(super) fn on_fetch_decisions(
         &mut self,
         now: Time,
@@ -117,7 +118,8 @@ impl Replica {
         }
     }
 
-    /// Tells of the state after this instance or a later one. Its manifest is as long as the state has chunks.
+    /// Sends the stable checkpoint, if it is of this instance or a later one. The manifest grows with the state, so it
+    /// is rate-limited.
     pub(super) fn give_stable(&mut self, now: Time, to: ReplicaId, from: InstanceId, actions: &mut Vec<Action>) {
         let state = self.checkpoints.to_give().filter(|(stable, _)| stable.instance() >= from);
         let Some((stable, manifest)) = state else { return };
@@ -128,7 +130,7 @@ impl Replica {
         }
     }
 
-    /// Decisions with proofs, checked before they came here. Those that continue our own sequence are delivered.
+    /// Delivers the decisions that continue this replica's sequence. Their proofs are already verified.
     pub(super) fn on_decisions(
         &mut self,
         now: Time,
@@ -170,7 +172,7 @@ impl Replica {
         send(peer, Message::FetchDecisions(self.delivered.next()), actions);
     }
 
-    /// The next peer, in turn after the one asked last, that claims to be ahead of us.
+    /// The next peer that reports being ahead, round-robin after the one asked last.
     fn next_source(&self) -> Option<ReplicaId> {
         let ahead = || self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered).map(|(id, _)| *id);
         let after = ahead().find(|id| self.catching_up.asked.is_some_and(|asked| *id > asked));

@@ -1,11 +1,13 @@
-//! Checkpoints: taking them, agreeing on them, and forgetting what lies before them.
+//! Checkpointing: agreement on a state, so that the journal before it can be truncated.
 //!
-//! Each interval leaves a *mark* in the journal. Whatever recovery from a checkpoint needs and may stand further back is
-//! written again behind its mark: the regency, votes of open instances, and every body that waits since before the mark
-//! before. So recovery from a checkpoint needs nothing before the mark preceding it, and the bodies of every decision
-//! after a mark stand after the mark before. When a checkpoint is stable and ours is the same, the journal is cut two marks
-//! before it: one interval of decisions stays, for replicas that are a little behind. That checkpoint is the *base*: it stands in
-//! for what was cut, so it is kept until a newer one is stable and ours, however many are taken meanwhile.
+//! Each interval leaves a *mark* in the journal. Older records that recovery needs are written again after the mark:
+//! the regency, the votes of open instances, and every body that has been pending since before the previous mark. So
+//! recovery from a checkpoint needs nothing before the previous mark, and the bodies of every decision after a mark
+//! follow the previous mark.
+//!
+//! When a checkpoint is stable and matches the local state, the journal is truncated two marks before it. One interval
+//! of decisions remains for replicas that lag a little. That checkpoint is the *base*. It replaces the truncated
+//! records, so it is kept until a newer one is stable and matches, however many are taken meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,70 +26,70 @@ use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 pub(crate) struct Checkpoints {
     /// The newest stable one.
     stable: Option<StableCheckpoint>,
-    /// The newest stable ones, for what comes late.
+    /// The newest stable ones, to compare with votes and local states that arrive late.
     agreed: BTreeMap<InstanceId, StableCheckpoint>,
-    /// The newest one that is stable and ours.
+    /// The newest one that is stable and matches a local state.
     base: Option<(StableCheckpoint, Manifest)>,
-    /// Manifests of our own newest ones.
+    /// Manifests of the newest local states.
     taken: BTreeMap<InstanceId, Manifest>,
-    /// What this replica voted for last.
+    /// This replica's newest checkpoint votes.
     said: BTreeMap<InstanceId, Digest>,
     /// The newest votes of every replica.
     votes: BTreeMap<ReplicaId, BTreeMap<InstanceId, SignedCheckpoint>>,
-    /// The marks in the journal, from the one it was cut at on.
+    /// The marks in the journal, from the last truncation on.
     marks: BTreeSet<InstanceId>,
-    /// The mark that the journal was cut at, since this replica started.
+    /// The mark of the last truncation since this replica started.
     cut_at: InstanceId,
-    /// Decisions up to here are no longer in our log.
+    /// Decisions up to here are no longer in the log.
     log_start: InstanceId,
 }
 
-/// What a checkpoint vote is to us.
+/// The result of recording a checkpoint vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Heard {
     New,
-    /// It was heard before, or its voter said something newer so often that it does not matter any more.
+    /// It is a duplicate, or older than all votes kept of its voter.
     Old,
     /// The voter contradicts itself.
     Double,
 }
 
 impl Checkpoints {
-    /// The newest instance whose state is known to be a quorum's; zero if there is none.
+    /// The instance of the newest stable checkpoint; zero if there is none.
     pub(crate) fn stable_instance(&self) -> InstanceId {
         self.stable.as_ref().map_or(InstanceId(0), StableCheckpoint::instance)
     }
 
-    /// Decisions up to here are no longer in our log.
+    /// Decisions up to here are no longer in the log.
     pub(crate) const fn log_start(&self) -> InstanceId {
         self.log_start
     }
 
-    /// The newest stable checkpoint whose state is one of ours, for whoever needs it.
+    /// The base checkpoint, which serves state transfers.
     pub(crate) fn to_give(&self) -> Option<(&StableCheckpoint, &Manifest)> {
         self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
     }
 
-    /// Do we keep this chunk?
+    /// Whether this chunk is stored here.
     pub(crate) fn has_chunk(&self, instance: InstanceId, index: u32) -> bool {
         let base = self.to_give().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
         base.or(self.taken.get(&instance)).is_some_and(|manifest| (index as usize) < manifest.chunks())
     }
 
-    /// Takes a checkpoint of ours from the disk.
+    /// Restores a local checkpoint from the disk.
     pub(crate) fn restore(&mut self, instance: InstanceId, manifest: Manifest) {
         self.taken.insert(instance, manifest);
         self.rebase(instance);
     }
 
-    /// Takes a checkpoint that has just become durable.
+    /// Records a checkpoint that has just become durable.
     fn take(&mut self, instance: InstanceId, manifest: Manifest) {
         self.taken.insert(instance, manifest);
         self.forget_old();
         self.rebase(instance);
     }
 
-    /// Takes a state of others, which stands in for all decisions up to it.
+    /// Records a transferred state, which replaces all decisions up to it.
     pub(crate) fn install(&mut self, stable: StableCheckpoint, manifest: Manifest) {
         self.base = Some((stable.clone(), manifest.clone()));
         self.begin_log(stable.instance());
@@ -95,7 +97,7 @@ impl Checkpoints {
         self.learn(stable);
     }
 
-    /// Only the newest states may still become the base: the shell does not keep older ones for long.
+    /// Only the newest states may still become the base: the host does not keep older ones for long.
     pub(crate) fn forget_old(&mut self) {
         while self.taken.len() > CHECKPOINTS_KEPT_MAX {
             self.taken.pop_first();
@@ -111,7 +113,7 @@ impl Checkpoints {
         }
     }
 
-    /// Takes a certificate from the disk, or from a transfer. Says whether it was news.
+    /// Records a stable checkpoint. Returns whether it is the newest.
     pub(crate) fn learn(&mut self, stable: StableCheckpoint) -> bool {
         keep_newest(&mut self.agreed, stable.instance(), stable.clone(), CHECKPOINT_VOTES_MAX);
         self.rebase(stable.instance());
@@ -122,12 +124,12 @@ impl Checkpoints {
         is_newer
     }
 
-    /// Takes a vote of ours from the journal, or notes one.
+    /// Records this replica's own vote, new or replayed.
     pub(crate) fn say(&mut self, vote: CheckpointVote) {
         keep_newest(&mut self.said, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
     }
 
-    /// Notes that a mark stands in the journal.
+    /// Records a mark of the journal.
     pub(crate) fn mark(&mut self, instance: InstanceId) {
         self.marks.insert(instance);
         if self.marks.len() > MARKS_MAX {
@@ -167,7 +169,7 @@ impl Checkpoints {
         view.is_quorum(voters).then(|| StableCheckpoint::collect(vote, &equal))
     }
 
-    /// Cuts the journal for a checkpoint that is stable and ours. Gives the mark to cut at, if that is a new one.
+    /// Returns the mark at which to truncate the journal for a new base checkpoint, if it is later than the last one.
     fn cut(&mut self, instance: InstanceId) -> Option<InstanceId> {
         let mut before = self.marks.range(..instance).rev();
         let (log_start, mark) = (*before.next()?, *before.next()?);
@@ -182,7 +184,7 @@ impl Checkpoints {
 }
 
 impl Replica {
-    /// The checkpoint that this replica gives to whoever is further behind than its log reaches.
+    /// The checkpoint that this replica sends to replicas that lag further than its log reaches.
     #[must_use]
     pub fn base_checkpoint(&self) -> Option<&StableCheckpoint> {
         self.checkpoints.to_give().map(|(stable, _)| stable)
@@ -206,7 +208,7 @@ impl Replica {
         actions.push(Action::TakeCheckpoint { instance: self.delivered, sessions: self.sessions.encode() });
     }
 
-    /// Leaves a mark in the journal, and behind it whatever recovery needs and may stand too far back.
+    /// Writes a mark, followed by the older records that recovery needs.
     pub(crate) fn mark(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         self.checkpoints.mark(instance);
         let mut records = vec![Record::Mark(instance)];
@@ -227,7 +229,7 @@ impl Replica {
         actions.extend(records.into_iter().map(Action::Persist));
     }
 
-    /// The shell has kept our state: the others learn its digest, once.
+    /// The host has stored the state: votes for its digest, once.
     pub(super) fn on_checkpoint_taken(&mut self, instance: InstanceId, manifest: Manifest, actions: &mut Vec<Action>) {
         let digest = manifest.digest();
         self.checkpoints.take(instance, manifest);
@@ -244,7 +246,7 @@ impl Replica {
         self.compare_state(instance, actions);
     }
 
-    /// Says the newest vote again after a restart: it may not have left.
+    /// Resends the newest checkpoint vote after a restart, because it may not have been sent.
     pub(crate) fn repeat_checkpoint_vote(&self, actions: &mut Vec<Action>) {
         if let Some((&instance, &digest)) = self.checkpoints.said.last_key_value()
             && !self.is_silent()
@@ -254,7 +256,7 @@ impl Replica {
         }
     }
 
-    /// A peer lacks a checkpoint that we voted for: perhaps it lacks our vote.
+    /// Retransmits this replica's votes for checkpoints that the peer does not know to be stable.
     pub(super) fn repair_checkpoint(&self, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let own = self.checkpoints.votes.get(&self.me).into_iter().flat_map(BTreeMap::values);
         for signed in own.filter(|own| own.vote.instance > status.stable && own.vote.instance <= status.delivered) {
@@ -262,7 +264,7 @@ impl Replica {
         }
     }
 
-    /// A vote of a replica, this one included. Its signature was checked before it came here.
+    /// Counts a checkpoint vote, which may be this replica's own. Its signature is already verified.
     pub(super) fn on_checkpoint(&mut self, signed: SignedCheckpoint, actions: &mut Vec<Action>) {
         let CheckpointVote { instance, digest } = signed.vote;
         if instance.0 == 0 || !instance.0.is_multiple_of(self.limits.checkpoint_interval) {
@@ -284,7 +286,7 @@ impl Replica {
         }
     }
 
-    /// A quorum has the same state: whoever comes later can start from it, and whoever has another one is named.
+    /// A quorum has the same state. Records the certificate and reports the replicas that voted for another state.
     fn become_stable(&mut self, stable: StableCheckpoint, actions: &mut Vec<Action>) {
         let (instance, digest) = (stable.instance(), stable.digest());
         actions.push(Action::Persist(Record::Stable(stable.clone())));
@@ -297,7 +299,8 @@ impl Replica {
         self.compare_state(instance, actions);
     }
 
-    /// Both are known, the quorum's state and ours: they are one, and the journal is cut; or ours is wrong.
+    /// Compares the local state with the quorum's once both are known. A match truncates the journal; a mismatch is
+    /// reported.
     fn compare_state(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         let agreed = self.checkpoints.agreed.get(&instance);
         let (Some(agreed), Some(manifest)) = (agreed, self.checkpoints.taken.get(&instance)) else { return };
@@ -318,5 +321,5 @@ fn keep_newest<K: Ord + Copy, T>(kept: &mut BTreeMap<K, T>, at: K, value: T, cou
     }
 }
 
-/// Marks that are remembered. When no checkpoint becomes stable for so many intervals, the journal is cut later.
+/// How many marks are remembered. If no checkpoint becomes stable for this many intervals, truncation is delayed.
 const MARKS_MAX: usize = 64;

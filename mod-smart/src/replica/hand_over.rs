@@ -1,10 +1,11 @@
-//! A leader hands over to a named replica: an ordered command, and then the ordinary synchronization phase.
+//! Leadership transfer: an ordered command, followed by the ordinary synchronization phase.
 //!
-//! Nobody is accused, and nothing rests on it: a replica that obeys wants the regency that the named one leads next, and the
-//! regency is entered when a quorum wants it. Whoever is in another regency by the time it hears of it has nothing to do.
+//! No replica is suspected, and safety does not depend on it. A replica that accepts the command asks for the next
+//! regency that the named replica leads, and that regency is entered when a quorum asks for it. A replica that is
+//! already in another regency ignores the command.
 //!
-//! A leader is judged over a window of instances. Two that hand over to each other could escape that for ever, so each is
-//! obeyed once in a while only.
+//! A leader's pace is measured over a window of instances. Two leaders could avoid that for ever by handing over to
+//! each other, so hand-overs are rate-limited for each leader.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use super::patience::StopReason;
 use crate::id::{Regency, ReplicaId, Time};
 use crate::surface::Action;
 
-/// When this replica last obeyed each of the others: at most one entry for each.
+/// When this replica last accepted a hand-over from each leader.
 #[derive(Debug, Default)]
 pub(crate) struct HandOvers {
     obeyed: BTreeMap<ReplicaId, Time>,

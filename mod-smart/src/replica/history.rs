@@ -1,8 +1,9 @@
-//! What a replica can show for the instances that it has delivered.
+//! The evidence that a replica keeps for its last deliveries.
 //!
-//! The proof of one instance proves nothing about those that were open beside it: they may have been decided or not. So a
-//! replica keeps the proofs of as many deliveries as instances may be open at once, and shows them together. After a state was
-//! taken over there are none for what lies before it; until enough decisions have followed, the stable checkpoint stands in for them.
+//! The proof of one instance says nothing about the instances that were open at the same time: they may be undecided.
+//! So a replica keeps the proofs of as many deliveries as instances may be open at once, and presents them together.
+//! After a state transfer it has no proofs for earlier instances; the stable checkpoint replaces them until enough
+//! decisions have followed.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::checkpoint::StableCheckpoint;
 use crate::id::{Epoch, InstanceId};
 use crate::synchronization::{Claim, Evidence};
 
-/// The newest deliveries, and why others must believe them.
+/// The evidence for the newest deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Proofs of the newest deliveries, one for each instance that may be open at a time.
@@ -21,7 +22,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// An instance was delivered, or a journal tells that it was.
+    /// Records a delivery, new or replayed.
     pub(crate) fn deliver(&mut self, proof: Proof, window: u64) {
         self.proofs.insert(proof.instance(), proof);
         while self.proofs.len() as u64 > window {
@@ -29,19 +30,19 @@ impl History {
         }
     }
 
-    /// A quorum has signed a state that this replica has had, or has taken over.
+    /// Records a stable checkpoint of a state that this replica has reached or installed.
     pub(crate) fn stand_on(&mut self, checkpoint: &StableCheckpoint) {
         if self.ground.as_ref().is_none_or(|known| known.instance() < checkpoint.instance()) {
             self.ground = Some(checkpoint.clone());
         }
     }
 
-    /// The checkpoint, if the proofs alone do not convince anybody: then the journal must not lose it.
+    /// The checkpoint, if the proofs alone are not enough evidence. The journal must then keep it.
     pub(crate) fn needed_ground(&self, delivered: InstanceId, window: u64) -> Option<&StableCheckpoint> {
         self.ground.as_ref().filter(|_| (self.unbroken(delivered).count() as u64) < window)
     }
 
-    /// Why the last delivery must be believed, and nothing about those before it.
+    /// The evidence for the last delivery only.
     pub(crate) fn last(&self, delivered: InstanceId) -> Evidence {
         match (self.proofs.get(&delivered), &self.ground) {
             (Some(proof), _) => Evidence::Decision(proof.clone()),
@@ -50,7 +51,8 @@ impl History {
         }
     }
 
-    /// What a STOPDATA says of deliveries: the last one with those that were open beside it, or what all of them follow.
+    /// The evidence for a STOPDATA: the last delivery with the proofs of its window, or else the checkpoint with the
+    /// proofs after it.
     pub(crate) fn shown(&self, delivered: InstanceId, window: u64) -> (Evidence, Vec<Claim>) {
         let is_whole = self.unbroken(delivered).count() as u64 >= window;
         let evidence = match &self.ground {
@@ -66,13 +68,14 @@ impl History {
         (evidence, beside.into_iter().cloned().map(Claim::Decided).collect())
     }
 
-    /// Was everything that could be open beside the next instance decided in this epoch or before, as far as that can be shown?
+    /// Whether the proofs show that all earlier instances in the next instance's window were decided in this epoch or
+    /// before.
     pub(crate) fn is_of(&self, epoch: Epoch, delivered: InstanceId, window: u64) -> bool {
         let beside = delivered.0.min(window.saturating_sub(1));
         self.unbroken(delivered).take_while(|proof| proof.epoch() <= epoch).count() as u64 >= beside
     }
 
-    /// The proofs from the last delivery downwards, as far as none is missing.
+    /// The proofs from the last delivery downwards, until one is missing.
     fn unbroken(&self, delivered: InstanceId) -> impl Iterator<Item = &Proof> {
         (1..=delivered.0).rev().map_while(|id| self.proofs.get(&InstanceId(id)))
     }

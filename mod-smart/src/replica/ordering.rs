@@ -1,4 +1,6 @@
-//! Ordering one instance: PROPOSE, WRITE, ACCEPT (thesis, algorithms 5 and 6).
+//! Ordering one instance: PROPOSE, WRITE, ACCEPT.
+//!
+//! Source: thesis, algorithms 5 and 6.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +15,8 @@ use crate::sessions::Sessions;
 use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 
 impl Replica {
-    /// The leader proposes for every open instance that has no proposal yet (Alg. 1 lines 6 to 9): what the SYNC binds
-    /// it to, or what waits, or nothing, where a later instance is bound.
+    /// The leader proposes for every open instance that has no proposal yet (Alg. 1 lines 6 to 9): the batch that the
+    /// SYNC binds, or pending requests, or an empty batch if a later instance is bound.
     pub(super) fn propose(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.pipeline.waits_until = None;
         if self.leader() != self.me || !self.is_voting() {
@@ -27,7 +29,7 @@ impl Replica {
                 if instance.is_some_and(|instance| instance.batch(proof.digest()).is_some()) {
                     continue;
                 }
-                // What is decided must be known before anything fresh follows it, or a request could be proposed twice.
+                // A decided batch must be known before a new one follows it, or a request could be proposed twice.
                 return self.fetch_missing(now, None, actions);
             }
             if instance.is_some_and(|instance| instance.proposal(epoch).is_some()) {
@@ -55,7 +57,7 @@ impl Replica {
         }
     }
 
-    /// What waits for a batch of this instance. `None` while that cannot be said, because bodies below it are missing.
+    /// The pending requests to propose for this instance. `None` while bodies of earlier instances are missing.
     fn next_batch(&mut self, id: InstanceId) -> Option<Vec<Digest>> {
         if self.pending.is_empty() {
             return Some(Vec::new());
@@ -68,9 +70,8 @@ impl Replica {
         Some(self.pending.next_batch(&proposed, later.as_ref().unwrap_or(&self.sessions), &self.limits))
     }
 
-    /// The sessions as they will be when everything open below this instance is delivered: that is the state in which the
-    /// followers judge a batch. What is fresh now need not be then, since a client can end a session. `None` while a body is
-    /// missing.
+    /// The sessions after all earlier open instances are delivered. Followers validate the batch against that state. A
+    /// request that is fresh now may be stale then, because a client can end a session. `None` while a body is missing.
     fn sessions_before(&self, id: InstanceId) -> Option<Sessions> {
         let (epoch, mut sessions) = (self.epoch(), self.sessions.clone());
         for (open, instance) in self.instances.range(self.delivered.next()..id) {
@@ -86,7 +87,7 @@ impl Replica {
         Some(sessions)
     }
 
-    /// Is this instance not free for any batch: bound by the SYNC, or delivered before the regency began?
+    /// Whether this instance is bound by the SYNC, or was delivered before the regency began.
     pub(super) fn is_bound(&self, id: InstanceId) -> bool {
         id <= self.base() || self.binding(id).digest().is_some()
     }
@@ -97,8 +98,8 @@ impl Replica {
         Some(self.instances.get(&id)?.batch(digest)?.to_vec())
     }
 
-    /// A bound batch is proposed again as it is: it was valid when a quorum wrote it, and nothing about it can have become
-    /// too old since. Its bodies may still have to be fetched.
+    /// Proposes a bound batch again, unchanged and without validation: it was valid when a quorum wrote it, and does
+    /// not expire. Its bodies may still have to be fetched.
     fn propose_bound(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let id = propose.instance;
         actions.push(Action::Persist(Record::Proposed(propose.clone())));
@@ -132,7 +133,7 @@ impl Replica {
         }
     }
 
-    /// Instances came into the window, or a regency began: what arrived early for them is looked at now.
+    /// Processes early proposals and certificates after the window has moved or a regency has begun.
     pub(crate) fn open_next(&mut self, now: Time, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         for id in (self.delivered.0 + 1..=self.delivered.0 + self.limits.instances_open_max).map(InstanceId) {
@@ -143,8 +144,7 @@ impl Replica {
         }
     }
 
-    /// A vote (Alg. 6 lines 6 to 14). Its signature was checked before it came here. Votes of a regency that was left
-    /// count for nothing any more.
+    /// Counts a vote (Alg. 6 lines 6 to 14). Its signature is already verified. Votes of earlier regencies are ignored.
     pub(super) fn on_vote(&mut self, now: Time, vote: SignedVote, actions: &mut Vec<Action>) {
         let id = vote.vote.instance;
         if vote.vote.kind == VoteKind::Write && !self.view.has_writes() {
@@ -170,8 +170,8 @@ impl Replica {
         }
     }
 
-    /// Looks at the proposal of an open instance: may it be proposed, is the batch valid, is every body here? Then this
-    /// replica writes.
+    /// Validates the proposal of an open instance. Casts WRITE if the SYNC allows it, the batch is valid and all bodies
+    /// are here.
     pub(super) fn examine(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let Some(proposal) = self.instances.get(&id).and_then(|instance| instance.proposal(epoch)) else { return };
@@ -198,12 +198,13 @@ impl Replica {
         }
     }
 
-    /// The predicate gamma: a batch is not empty, within its bounds, names nothing twice, and nothing in it was ordered
-    /// before or lies outside its client's window. A function of the batch and the delivered state; bodies that are not
-    /// here are looked at when they come. Which requests *wait* here plays no part, nor how many this replica would propose.
+    /// The validity predicate gamma: a batch is not empty, is within its bounds and names no request twice, and none of
+    /// its requests was ordered before or lies outside its client's window. It depends only on the batch and the
+    /// delivered state, not on the local pool or the local limit on a batch's request count. Missing bodies are checked
+    /// when they arrive.
     ///
-    /// A batch that the SYNC binds was valid when a quorum wrote it: nothing that depends on the state since is asked of
-    /// it. An empty batch fills an instance below a bound one.
+    /// A batch that the SYNC binds was valid when a quorum wrote it, so it is not checked against the later state. An
+    /// empty batch may fill an instance below a bound one.
     fn is_valid(&self, id: InstanceId, requests: &[Digest]) -> bool {
         if self.is_bound(id) {
             return true;
@@ -222,8 +223,8 @@ impl Replica {
             && (requests.len() == 1 || bytes <= self.limits.batch_bytes_max)
     }
 
-    /// Our own proposal: recorded as a follower would, without a detour over the network, since it is durable before
-    /// anything that follows from it leaves.
+    /// Processes the leader's own proposal as a follower would. It skips the network, because the proposal is durable
+    /// before any resulting message is sent.
     fn take_proposal(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let (id, epoch) = (propose.instance, propose.epoch);
         let Some(instance) = self.instance_mut(id) else { return };
@@ -236,8 +237,8 @@ impl Replica {
         self.write(now, id, actions);
     }
 
-    /// Bodies came: proposals that waited for nothing else are examined again, now that all of them can be seen. Meanwhile another SYNC
-    /// may have bound the instance.
+    /// A body arrived. Proposals that are now complete are validated again with all their bodies, also because another
+    /// SYNC may have bound the instance meanwhile.
     pub(super) fn supply(&mut self, now: Time, digest: Digest, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let waiting: Vec<InstanceId> =
@@ -252,9 +253,10 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// An invalid batch convicts its leader only when everything before it is delivered here. Until then a client's window may
-    /// still move with what the leader has delivered already; the batch is looked at again after each delivery. Nor can a leader
-    /// know what a later one had decided beside its own proposal; and it may be bound to a batch by what this replica was not shown.
+    /// An invalid batch proves that the leader is faulty only when all earlier instances are delivered here. Until then
+    /// a client's window may still move, so the batch is validated again after each delivery. The leader is not
+    /// reported either if a later leader decided an instance of the same window, or if it may be bound by a SYNC that
+    /// this replica has not seen.
     fn reject_invalid(&mut self, id: InstanceId, actions: &mut Vec<Action>) {
         let (epoch, window) = (self.epoch(), self.limits.instances_open_max);
         if id == self.delivered.next() && self.knows_what_binds() && self.history.is_of(epoch, self.delivered, window) {
@@ -265,8 +267,8 @@ impl Replica {
         }
     }
 
-    /// Casts WRITE: every body is in the journal by an earlier action, and so are the batch and this vote before it
-    /// leaves. Whoever wrote a batch can tell a later leader what it was. Where nobody lies that is enough to accept it.
+    /// Casts WRITE. The bodies, the batch and the vote are all durable before the vote is sent, so every voter can send
+    /// the batch to a later leader. In crash-only mode the replica casts ACCEPT instead.
     fn write(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let (leads, is_open) = (self.leader() == self.me, self.is_open(id));
@@ -305,7 +307,7 @@ impl Replica {
     }
 }
 
-/// Makes a vote durable, then has it signed and sent to everybody, ourselves included.
+/// Makes a vote durable, then has it signed and sent to all replicas, including this one.
 pub(crate) fn cast(vote: Vote, actions: &mut Vec<Action>) {
     actions.push(Action::Persist(Record::Voted(vote)));
     actions.push(Action::Sign(Recipients::All, Statement::Vote(vote)));

@@ -1,15 +1,17 @@
-//! What accuses a leader: silence, a request left behind, or a pace that the group could beat.
+//! The leader timeout: the failure detector that decides when to ask for a new leader.
 //!
-//! - *Stalled*: something waits and nothing was delivered for the timeout: it is offered to everybody. For twice the
-//!   timeout: STOP. The clock starts anew with each delivery and each regency, so load alone accuses nobody.
-//! - *Overtaken*: a request waits longer than the timeout and so many others were delivered since that a fair leader
-//!   would have come to it: it is offered. As many again, and another timeout: STOP. So a leader cannot starve a client.
-//! - *Slow*: over a window of instances, from the moment the leader could have proposed to the delivery, the average is
-//!   far above what the votes of the group take. So a leader cannot hide just below the timeout. Over a window eight times
-//!   as long it need only be above what votes explain, unless other leaders were no better. So a slow one cannot hide
-//!   just below the first limit, and a group in which all leaders are slow tries each once.
+//! - *Stalled*: requests wait and nothing was delivered for the timeout, so they are offered to all replicas. After
+//!   twice the timeout the replica sends STOP. Each delivery and each regency restarts the timer, so load alone
+//!   triggers nothing.
+//! - *Overtaken*: a request has waited longer than the timeout, and so many others were delivered that a fair leader
+//!   would have ordered it, so it is offered. If that happens a second time, the replica sends STOP. So a leader cannot
+//!   starve a client.
+//! - *Slow*: the average time from the earliest possible proposal to the delivery, over a window of instances, is far
+//!   above the time that votes take. So a leader cannot stay just below the timeout. Over a window eight times as long
+//!   the average only has to exceed what the votes explain, unless other leaders were no faster. So a slow leader
+//!   cannot stay just below the first limit, and a group with only slow leaders tries each once.
 //!
-//! What the limits follow is measured and agreed on in [`pace`].
+//! [`pace`] measures the times that these limits adapt to.
 
 mod pace;
 #[cfg(test)]
@@ -29,17 +31,17 @@ use crate::surface::{Action, Recipients};
 /// Why a replica asked to leave a regency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StopReason {
-    /// Something waited and nothing was delivered, or the regency did not begin.
+    /// Requests waited and nothing was delivered, or the regency did not begin.
     Stalled,
-    /// A request was left behind.
+    /// The leader skipped a request while it ordered many later ones.
     Overtaken,
     /// Instances took far longer than the votes need.
     Slow,
-    /// Enough others asked for it that one of them is correct.
+    /// `f + 1` other replicas asked for it, so one of them is correct.
     Joined,
-    /// A replica that lost its disk has caught up and can speak again from the next regency on.
+    /// A replica that lost its disk has caught up and can vote again from the next regency on.
     Readmission,
-    /// It was shown that a later regency had begun.
+    /// A SYNC proved that a later regency had begun.
     Shown,
     /// The leader handed over to another replica.
     HandedOver,
@@ -59,32 +61,33 @@ impl std::fmt::Display for StopReason {
     }
 }
 
-/// The clocks and averages behind the three accusations.
+/// The timers and averages of the three checks.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     /// When something was last delivered, or the regency was entered.
     progress: Time,
     is_started: bool,
     has_offered: bool,
-    /// Regencies entered since something was last delivered. Each but the first doubles the timeout, so that some leader has time enough.
+    /// Regencies entered since the last delivery. Each but the first doubles the timeout, so that a leader eventually
+    /// has enough time.
     fruitless: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
     /// Average of the time from there to the delivery, in nanoseconds.
     accept_time: u64,
-    /// Does that average speak of the current regency?
+    /// Whether that average is from the current regency.
     is_measured: bool,
     reports: BTreeMap<ReplicaId, u64>,
     pace: Pace,
     long_pace: Pace,
-    /// Windows are twice as wide after each leader that was stopped for its pace, until one keeps it.
+    /// The pace window doubles after each leader that was stopped as slow, until a leader meets the limit.
     doublings: u32,
-    /// What was found out about the last leaders, each in the last regency it led: at most one for each replica.
+    /// The measurements of recent regencies: at most one for each replica, from the last regency that it led.
     judged: BTreeMap<Regency, Judged>,
 }
 
 impl Patience {
-    /// A regency was entered: its leader has a timeout of its own.
+    /// A regency was entered: its leader gets a full timeout.
     pub(crate) fn entered(&mut self, now: Time) {
         self.progress = now;
         self.has_offered = false;
@@ -94,7 +97,7 @@ impl Patience {
         (self.pace, self.long_pace) = (Pace::beginning(now), Pace::beginning(now));
     }
 
-    /// This replica begins to judge: what waited before is nobody's fault.
+    /// Restarts the timer when this replica starts voting. Earlier waiting is not the leader's fault.
     pub(crate) const fn restart(&mut self, now: Time) {
         self.progress = now;
         self.has_offered = false;
@@ -104,7 +107,8 @@ impl Patience {
         self.certified.entry(instance).or_insert(now);
     }
 
-    /// An instance was voted on to its end and delivered. `waited_since`: when its oldest request came.
+    /// Measures an instance that was decided by votes and delivered. `waited_since` is the arrival time of its oldest
+    /// request.
     pub(crate) fn voted(&mut self, now: Time, instance: InstanceId, waited_since: Time) {
         if let Some(at) = self.certified.remove(&instance) {
             let sample = now.0.saturating_sub(at.0);
@@ -117,7 +121,7 @@ impl Patience {
         self.long_pace.add(taken);
     }
 
-    /// Something new was delivered, in whatever way.
+    /// A new request was delivered, by votes, catch-up or state transfer.
     pub(crate) fn progressed(&mut self, now: Time, instance: InstanceId) {
         self.progress = now;
         self.has_offered = false;
@@ -136,7 +140,7 @@ impl Patience {
 }
 
 impl Replica {
-    /// The shell's clock and the times in a recovered state have nothing in common: all clocks start with the first event.
+    /// Starts all timers at the first event, because the times in a recovered state are unrelated to the host's clock.
     pub(super) fn start_clocks(&mut self, now: Time) {
         if !self.patience.is_started {
             self.regencies.start_clock(now);
@@ -146,7 +150,7 @@ impl Replica {
         }
     }
 
-    /// How long a request may wait before it is offered, and half of how long before the leader is stopped.
+    /// How long a request may wait before it is offered. STOP follows after twice as long.
     pub(super) fn timeout(&self) -> Duration {
         let Limits { request_timeout: floor, request_timeout_max: cap, .. } = self.limits;
         let measured = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_TIMEOUT);
@@ -155,7 +159,7 @@ impl Replica {
         base.saturating_mul(1 << self.patience.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
     }
 
-    /// Since when the leader owes something, if it does.
+    /// Since when this replica has been waiting for the leader, if it is.
     fn owed_since(&self) -> Option<Time> {
         if !self.regencies.is_synced() {
             return Some(self.patience.progress);
@@ -166,7 +170,7 @@ impl Replica {
     pub(super) fn patience_deadline(&self) -> Option<Time> {
         let since = self.owed_since()?;
         let has_stopped = self.regencies.wants(self.me) > self.regencies.current;
-        // Who lags learns from the others that it may judge again.
+        // A lagging replica needs no timer: the messages that end its lag resume the checks.
         if has_stopped || self.is_silent() || (self.patience.has_offered && self.is_known_to_lag()) {
             return None;
         }
@@ -174,7 +178,7 @@ impl Replica {
         Some(since.after(self.timeout() * timeouts))
     }
 
-    /// Looks at the three accusations.
+    /// Runs the three checks.
     pub(super) fn judge_leader(&mut self, now: Time, actions: &mut Vec<Action>) {
         let timeout = self.timeout();
         if let Some(since) = self.owed_since() {
@@ -196,8 +200,8 @@ impl Replica {
         }
     }
 
-    /// Requests that wait too long are offered to everybody: a correct leader that never got them will propose them now.
-    /// Offers name digests; what a receiver lacks it fetches.
+    /// Offers requests that waited too long to all replicas, so that a correct leader that never received them can
+    /// propose them. An offer names digests; the receiver fetches the bodies that it lacks.
     fn offer(&self, requests: Vec<(RequestId, Digest)>, actions: &mut Vec<Action>) {
         self.offer_to(Recipients::Others, requests, actions);
     }
@@ -208,8 +212,8 @@ impl Replica {
         }
     }
 
-    /// One correct replica at least has delivered more than this one can hold open: the others make progress, and what
-    /// stands still is this replica.
+    /// Whether a correct replica has delivered beyond this replica's window. The group then makes progress, and only
+    /// this replica is stalled.
     fn is_known_to_lag(&self) -> bool {
         let end = self.delivered.0 + self.limits.instances_open_max;
         let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered.0 > end).map(|(id, _)| *id).collect();
@@ -220,5 +224,5 @@ impl Replica {
 /// A decision is three message delays, of which the accept time is one; a timeout leaves room for several decisions.
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 
-/// The timeout doubles at most so many times.
+/// The timeout doubles at most this many times.
 const FRUITLESS_MAX: u32 = 6;

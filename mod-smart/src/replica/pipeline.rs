@@ -1,10 +1,9 @@
-//! When a leader proposes one more instance while others are open.
+//! Pipelining: when a leader proposes another instance while earlier ones are open.
 //!
-//! A window lets decisions overlap, which pays where messages take long. Where they do not, an instance for every few requests
-//! costs votes and syncs that one larger batch would have saved. So proposals are spread over the time that a decision
-//! takes: with a window of `alpha`, one `alpha`-th of it apart, and never closer than a pause that is nothing across
-//! continents and much within a room. A full batch waits for nobody. How long a decision takes is what the leader has seen of
-//! its own proposals lately.
+//! A window lets decisions overlap, which helps when latency is high. When it is low, many small instances cost votes
+//! and disk syncs that one larger batch would save. So proposals are spread over the decision time: with a window of
+//! `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across continents and significant in one data
+//! centre. A full batch is proposed at once. The leader measures the decision time on its own recent proposals.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +11,16 @@ use std::time::Duration;
 use super::Replica;
 use crate::id::{InstanceId, Time};
 
-/// The leader's own rhythm.
+/// The timing of the leader's proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
     /// When the open instances were proposed.
     proposed: BTreeMap<InstanceId, Time>,
-    /// When the last one was.
+    /// When the last proposal was made.
     last: Time,
     /// The average time from a proposal to its delivery, if there was one.
     decision_time: Option<Duration>,
-    /// Something waits for the next time that a proposal may be made.
+    /// When the next proposal may be made, if requests are waiting for that.
     pub(super) waits_until: Option<Time>,
 }
 
@@ -34,7 +33,7 @@ impl Pipeline {
         self.decision_time = Some(self.decision_time.map_or(sample, |known| known / 8 * 7 + sample / 8));
     }
 
-    /// Another regency: what was proposed in the one before tells nothing of this one.
+    /// A regency was entered: earlier proposals are no longer measured.
     pub(crate) fn entered(&mut self) {
         self.proposed.clear();
     }
@@ -47,7 +46,7 @@ impl Replica {
         self.pipeline.last = now;
     }
 
-    /// Must this instance wait, with those before it under way and perhaps more requests coming?
+    /// Whether this instance should wait for more requests while earlier instances are in progress.
     pub(super) fn holds_back(&mut self, now: Time, id: InstanceId) -> bool {
         if id == self.delivered.next() {
             return false;
@@ -67,7 +66,7 @@ impl Replica {
         true
     }
 
-    /// When something that waits may be proposed.
+    /// When a delayed proposal is due.
     pub(super) const fn pipeline_deadline(&self) -> Option<Time> {
         self.pipeline.waits_until
     }
@@ -82,5 +81,5 @@ impl Replica {
 /// Proposals closer than this cost more than they gain.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// A slow decision does not make the next ones slow.
+/// Keeps one slow decision from delaying the next proposals.
 const PAUSE_MAX: Duration = Duration::from_millis(100);

@@ -1,22 +1,24 @@
-//! A replica whose disk was lost says nothing until it has passed whatever it may have signed before.
+//! Readmission after a disk loss: the replica is non-voting (*silent*) until it has passed all it may have signed.
 //!
-//! It asks all where the group stands. Two quorums, each with itself in it, answer two questions. *How far can I have
-//! voted?* A vote for instance `i` implies that the voter had delivered `i - alpha`; a quorum accepted that one, and each
-//! of its members had delivered `alpha` less. So the highest delivery among a quorum of answers plus twice `alpha` lies at or
-//! beyond every vote. *Which regencies can I have entered?* Whoever enters a regency has a quorum that wanted it, and a correct
-//! member of that never wants less again. So the highest regency wanted among a quorum of answers is no lower. Any quorum
-//! will do, so the one with the lowest claims counts, and a liar gains nothing by a high one.
+//! It probes all replicas for their progress. Two quorums, each including itself, give two bounds. *The last instance
+//! it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`. A quorum accepted
+//! that instance, and each of its members had delivered `alpha` less. So the highest delivery in a quorum of replies,
+//! plus twice `alpha`, is at or beyond every vote. *The last regency it can have entered:* entering a regency needs a
+//! quorum that asked for it, and a correct member of that quorum never reports less afterwards. So the highest regency
+//! in a quorum of replies is no lower. Any quorum will do, so the one with the lowest claims counts, and a faulty
+//! replica gains nothing by a high claim.
 //!
-//! That is not needed for a member that comes for the first time: if every other one has been here since its own first
-//! start and never heard it say anything, there is nothing to contradict.
+//! A new member needs no bounds. If every other member has run since its own first start and never received a statement
+//! of this one, there is nothing to contradict.
 //!
-//! Where replicas only crash an ACCEPT follows from a proposal alone, and no quorum that wrote stands behind it: who never voted
-//! proves nothing then. One replica at a time may have lost its disk; it hears so many that the rest with it are no quorum, or
-//! all of them know of nothing at all.
+//! In crash-only mode an ACCEPT follows from a proposal alone, without a WRITE quorum, so a reply that reports no votes
+//! proves nothing. Only one replica at a time may have lost its disk. It waits until the replicas that have not replied
+//! are no quorum together with it, or until all report an empty history.
 //!
-//! The replica speaks again when it has delivered the first, holds a stable checkpoint from there, holds what it had promised
-//! (`promises.rs`), and is in a later regency than the second. If that is all that it lacks, it asks for one, and correct replicas grant it: rarely, because a liar may
-//! ask as well. `PROTOCOL.md` has the argument for safety.
+//! The replica votes again when it has delivered the first bound, knows a stable checkpoint at or after it, has fetched
+//! the requests that it had promised (`promises.rs`), and is in a regency above the second bound. If only the regency
+//! is missing, it asks for one. Correct replicas grant that rarely, because a faulty replica may ask as well.
+//! `PROTOCOL.md#durability-checkpoints-state-transfer` has the safety argument.
 
 use std::collections::BTreeMap;
 
@@ -29,33 +31,34 @@ use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};
 use crate::surface::{Action, Recipients};
 
-/// Whether this replica may speak, and whom it helped to speak again.
+/// The readmission state of this replica, and its part in the readmission of others.
 #[derive(Debug, Default)]
 pub(crate) struct Probation {
-    /// None if it may.
+    /// `None` while this replica may vote.
     silent: Option<Silent>,
     /// When it last asked for a regency on behalf of another replica.
     granted: BTreeMap<ReplicaId, Time>,
-    /// Who said here what it would have to remember, since this replica started.
+    /// The replicas that sent a message which they must remember, since this replica started.
     heard: Voters,
-    /// Is this not the first start of this replica, so that more may have been heard before?
+    /// Whether this replica has run before, so that `heard` may be incomplete.
     has_past: bool,
-    /// The number of the last question of each that was answered.
+    /// The nonce of each replica's last answered probe.
     answered: BTreeMap<ReplicaId, u64>,
-    /// Who asked with another number before: it lost its disk in between, and may have spoken.
+    /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
     reborn: Voters,
-    /// Did this replica speak before its last restart, so that the group had begun, and does its journal not tell whom it answered?
+    /// Whether this replica was voting before its last restart, so that the group had begun, and its journal lacks the
+    /// answered probes.
     spoke_before: bool,
 }
 
-/// What a silent replica knows.
+/// The state of a non-voting replica.
 #[derive(Debug)]
 struct Silent {
     silence: Silence,
-    /// What was known before the last restart. It still holds.
+    /// The bounds from before the last restart, which are still valid.
     known: Option<Until>,
     answers: BTreeMap<ReplicaId, Answered>,
-    /// When to ask those again that did not answer.
+    /// When to probe the replicas that have not replied.
     due: Time,
 }
 
@@ -69,7 +72,7 @@ struct Answered {
 }
 
 impl Probation {
-    /// A replica that must be silent, or need not.
+    /// Restores the state from the journal.
     pub(crate) fn recover(
         silence: Option<Silence>,
         has_past: bool,
@@ -86,7 +89,7 @@ impl Probation {
         Self { silent, has_past, ..probation }
     }
 
-    /// Notes that somebody speaks who is not silent.
+    /// Records a sender whose message shows that it is voting.
     pub(crate) fn hear(&mut self, sender: ReplicaId, message: &Message) {
         let speaks = match message {
             Message::Status(status) => !status.is_silent,
@@ -98,7 +101,7 @@ impl Probation {
         }
     }
 
-    /// A question is answered. Says whether it is another one than before, or the first.
+    /// Records an answered probe. Returns whether its nonce is new for this sender.
     fn answer(&mut self, sender: ReplicaId, nonce: u64) -> bool {
         let earlier = self.answered.insert(sender, nonce);
         if earlier.is_some_and(|earlier| earlier != nonce) {
@@ -107,13 +110,13 @@ impl Probation {
         earlier != Some(nonce)
     }
 
-    /// Did this replica have a life that it forgot? All members have met when a group of replicas that only crash begins, so whoever
-    /// asks later had one, too.
+    /// Whether the sender has run before and lost its disk. In crash-only mode all members take part when a group
+    /// begins, so this is true of every later prober.
     fn is_reborn(&self, sender: ReplicaId) -> bool {
         self.spoke_before || self.reborn.contains(sender)
     }
 
-    /// What was asked for since this time lapsed in vain: whoever it was granted to may ask again.
+    /// The STOP sent at this time expired without effect, so the replica that it was granted to may ask again.
     pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
         self.granted.retain(|_, at| Some(*at) != since);
     }
@@ -122,16 +125,16 @@ impl Probation {
         self.silent.as_ref().map(|silent| silent.due)
     }
 
-    /// What the journal must hold of it.
+    /// The journal record that restores the non-voting state.
     pub(crate) fn record(&self) -> Option<Record> {
         self.silent.as_ref().map(|silent| Record::Silent(silent.silence))
     }
 }
 
 impl Silent {
-    /// What the answers come to. A group that tolerates no fault may stay without one for ever: it lost too much.
+    /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
     fn until(&self, me: ReplicaId, view: &View, instances_open_max: u64) -> Option<Until> {
-        // A group that has delivered something has begun, whatever those say that know of nothing.
+        // One proven delivery shows that the group has begun, even if other replies report an empty history.
         let has_begun = self.answers.values().any(|answer| answer.delivered.0 > 0);
         let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
             true => 0,
@@ -150,8 +153,8 @@ impl Silent {
         }
     }
 
-    /// Has every other member of the group answered that it never heard this one? Or, where replicas only crash, that it knows
-    /// of nothing that anybody said? Then whatever this one may have said is lost with those who heard it.
+    /// Whether all other members replied that they never received a statement of this replica or, in crash-only mode,
+    /// that they have an empty history. Then no replica remembers anything that this one may have signed.
     fn is_newcomer(&self, view: &View) -> bool {
         let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
         let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
@@ -160,7 +163,7 @@ impl Silent {
     }
 }
 
-/// The smallest number for which those who name it or less are, with this replica, a quorum.
+/// The smallest number such that this replica and the replicas that report it or less are a quorum of witnesses.
 fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>) -> Option<u64> {
     named.sort_unstable();
     let mut voters: Voters = [me].into_iter().collect();
@@ -171,42 +174,43 @@ fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>
 }
 
 impl Replica {
-    /// Must this replica stay silent: no vote, no proposal, no STOP, no STOPDATA, no checkpoint vote?
+    /// Whether this replica is non-voting after a disk loss: it signs no vote, STOPDATA or checkpoint, and proposes
+    /// nothing. It sends STOP only for its own readmission.
     #[must_use]
     pub const fn is_silent(&self) -> bool {
         self.probation.silent.is_some()
     }
 
-    /// Tells a replica whose disk was lost where we stand.
+    /// Reports this replica's progress to a replica that lost its disk.
     pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) {
         let probes = &mut self.peers.entry(sender).or_default().probes;
         if sender == self.me || !probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX) {
             return;
         }
-        // It does not remember what it wanted, so that counts for nothing any more.
+        // The sender has forgotten its STOP, so the STOP no longer counts.
         self.regencies.forget_stop(sender);
         let is_new = self.probation.answer(sender, nonce);
-        // Once something was delivered, no answer depends on it any more.
+        // After the first delivery no reply depends on this record.
         if is_new && !self.view.has_writes() && self.delivered.0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
         let is_reborn = self.probation.is_reborn(sender);
         let reply = ProbeReply {
             nonce,
-            // Where replicas only crash, what its earlier life has said may still be under way to us.
+            // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
             is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
             is_stranger: !self.probation.has_past && !is_reborn && !self.probation.heard.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
-        // First the offer: with the answer, the asker has both.
+        // The offer goes first, so that the sender has it when the reply arrives.
         self.offer_promised(now, sender, actions);
         send(sender, Message::ProbeReply(reply), actions);
     }
 
-    /// Nothing was delivered here, and this replica never voted. What others say plays no part: behind an ACCEPT that the
-    /// asker may have forgotten stands a quorum that wrote, and what a correct member of it wrote is in its journal. Where
-    /// replicas only crash nothing stands behind it, so nothing may have been heard of any instance either.
+    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the
+    /// prober may have forgotten needs a WRITE quorum, whose correct members have journalled their votes. Crash-only
+    /// mode has no such quorum, so there the replica must not have seen any instance at all.
     fn is_pristine(&self) -> bool {
         let is_untouched = match self.view.has_writes() {
             true => !self.instances.values().any(Instance::has_voted),
@@ -227,7 +231,7 @@ impl Replica {
             wants: reply.wants,
         };
         self.promises.note_answer(sender);
-        // The first answer counts: a later one names no less.
+        // The first reply counts, because a later one reports no less.
         silent.answers.entry(sender).or_insert(answered);
         let until = silent.until(me, &self.view, open_max);
         if until != silent.silence.until {
@@ -236,7 +240,7 @@ impl Replica {
         }
     }
 
-    /// Asks a peer whose link came up, without waiting for the next round: members of a new group start at different times.
+    /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
     pub(super) fn probe(&self, peer: ReplicaId, actions: &mut Vec<Action>) {
         let asking = self.probation.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
         if let Some(silent) = asking {
@@ -244,7 +248,7 @@ impl Replica {
         }
     }
 
-    /// Asks all others again, because their answers come with an offer of what waits there.
+    /// Probes all peers again, because each reply comes with an offer of the peer's pending requests.
     pub(super) fn probe_again(&self, actions: &mut Vec<Action>) {
         if let Some(silent) = &self.probation.silent {
             actions.push(Action::Send(Recipients::Others, Message::Probe(silent.silence.nonce)));
@@ -262,7 +266,7 @@ impl Replica {
         self.fetch_promised(actions);
     }
 
-    /// Ends the silence when nothing stands against it any more. Called after each event.
+    /// Readmits this replica once all conditions hold. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         let Some(silent) = &self.probation.silent else { return };
         if silent.is_newcomer(&self.view) {
@@ -277,7 +281,7 @@ impl Replica {
             return;
         }
         if self.regencies.current > until.regency {
-            // What it heard in its earlier life, it does not know.
+            // It does not know which messages it received before the disk loss.
             self.probation.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
@@ -286,12 +290,12 @@ impl Replica {
             self.regencies.reason = Some(StopReason::Readmission);
             self.want(now, wish, actions);
             self.follow_stops(now, actions);
-            // Alone it may be a quorum: then the regency was entered with this.
+            // If this replica is a quorum alone, the regency has just been entered.
             self.end_silence_if_due(now, actions);
         }
     }
 
-    /// From here on this replica speaks: first where it stands, if the regency it is in did not begin yet.
+    /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
     fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.probation.silent = None;
         self.promises.end();
@@ -305,8 +309,8 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// A silent replica asks for a later regency, to speak from there on. Nothing proves that it needs it, so each
-    /// replica is granted this once in a long while.
+    /// A non-voting replica asks for a later regency in order to be readmitted. It cannot prove the need, so each
+    /// replica is granted this once per readmission interval.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
         if !status.is_silent || status.wants <= current || self.is_silent() || !self.regencies.is_synced() {
@@ -323,11 +327,12 @@ impl Replica {
         self.follow_stops(now, actions);
     }
 
-    /// No correct replica wants a regency beyond this one on its own: a liar cannot use up the numbers.
+    /// No correct replica asks for a regency beyond this one on its own. The cap keeps a faulty replica from exhausting
+    /// the numbers.
     fn farthest_regency(&self) -> Regency {
         Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64))
     }
 }
 
-/// A silent replica asks at its start, when the link comes up, and when it has come far enough to hear what waits: that can be at once.
+/// A non-voting replica probes at its start, when the link comes up, and when it needs the offers. These can coincide.
 const PROBES_ANSWERED_MAX: usize = 4;

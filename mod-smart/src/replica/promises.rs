@@ -1,12 +1,12 @@
-//! What a replica had promised to see to before its disk was lost, it holds again before it speaks.
+//! Before its readmission, a replica fetches again the requests that it may have acknowledged.
 //!
-//! `f + 1` replicas acknowledge a request, so when one of them forgets it, a single correct one may be left that holds it. Whoever
-//! speaks again counts as well, and the next disk may be lost at that very moment: so it must hold the request by then, or the last copy
-//! is gone. When it has come far enough, a silent replica asks all others once more. Each offers what waits there, of each client in turn what it
-//! asked for first, and answers. What is lacking is fetched. The leader orders what it holds in the same turns, so what few hold is soon
-//! at the front.
+//! `f + 1` replicas acknowledge a request, so after one disk loss a single correct holder may be left. A readmitted
+//! replica counts as correct again, and the next disk may be lost at that moment. So it must hold the request by then,
+//! or the last copy is gone. Once it has caught up, a non-voting replica probes all others again. Each offers its
+//! pending requests, round-robin over the clients and oldest first, and replies. The replica fetches what it lacks. The
+//! leader orders its requests in the same way, so a request with few holders soon reaches the front.
 //!
-//! A replica that does not answer, or offers what it does not have, is waited for as long as the longest timeout.
+//! A peer that does not reply, or offers requests that it does not have, is waited for up to the longest timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +18,43 @@ use crate::quorum::Voters;
 use crate::sessions::Standing;
 use crate::surface::{Action, Recipients};
 
-/// What this replica fetches of its own promises, and whom it reminded of theirs.
+/// The refetching of this replica's acknowledged requests, and its offers to other replicas.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     progress: Progress,
-    /// Who was silent when it was last heard.
+    /// The replicas whose last STATUS was non-voting.
     forgetful: BTreeSet<ReplicaId>,
-    /// When it last told another replica that speaks again what waits here.
+    /// When the pending requests were last offered to each readmitted replica.
     offered: BTreeMap<ReplicaId, Time>,
-    /// How many questions of each in a row got no offer.
+    /// How many consecutive probes of each replica got no offer.
     put_off: BTreeMap<ReplicaId, u8>,
 }
 
-/// How far a silent replica is with its promises.
+/// How far a non-voting replica is with refetching.
 #[derive(Debug, Default)]
 enum Progress {
-    /// It lacks other things.
+    /// Other conditions of the readmission are not met yet.
     #[default]
     NotBegun,
     Regaining(Regaining),
-    /// It holds them, or has waited long enough.
+    /// It holds the requests, or has waited long enough.
     Done,
 }
 
 #[derive(Debug)]
 struct Regaining {
     since: Time,
-    /// Who answered since then.
+    /// The replicas that have replied since then.
     answered: Voters,
-    /// How much each offered since then that was lacking.
+    /// How many missing requests each replica has offered since then.
     offers: BTreeMap<ReplicaId, usize>,
     lacking: BTreeMap<Digest, Lacking>,
 }
 
 #[derive(Debug)]
 struct Lacking {
-    /// What its holders call it. Nothing proves a name before the body is here, so no single one may strike it off.
+    /// The ids under which it was offered. An id cannot be verified without the body, so one stale id must not remove
+    /// the entry.
     ids: BTreeSet<RequestId>,
     holders: Voters,
     /// The holder that was asked last.
@@ -71,12 +72,12 @@ impl Regaining {
             && self.offers.keys().all(|replica| self.answered.contains(*replica))
     }
 
-    /// Notes what is lacking of an offer. Gives back what nobody is asked for yet.
+    /// Records the missing requests of an offer. Returns those that have not been requested yet.
     fn note(&mut self, sender: ReplicaId, offer: Vec<(RequestId, Digest)>) -> Vec<Digest> {
         let noted = self.offers.entry(sender).or_default();
         let mut unasked = Vec::new();
         for (id, digest) in offer {
-            // An answer that is lost makes it offer once more; nobody correct does so often.
+            // A lost reply causes another offer, but a correct replica repeats it only a few times.
             if *noted == OFFERS_MAX * BATCH_REQUESTS_MAX {
                 break;
             }
@@ -111,24 +112,25 @@ impl Promises {
         }
     }
 
-    /// Is this one asked what waits there, and did not tell yet?
+    /// Whether the offer or the reply of this replica is still awaited.
     pub(super) fn awaits(&self, replica: ReplicaId) -> bool {
         matches!(&self.progress, Progress::Regaining(regaining) if !regaining.has_told(replica))
     }
 
-    /// This replica speaks.
+    /// This replica was readmitted.
     pub(super) fn end(&mut self) {
         self.progress = Progress::Done;
     }
 
-    /// A request is here now. Was it lacking?
+    /// Records that a request arrived. Returns whether it was missing.
     pub(super) fn regain(&mut self, digest: Digest) -> bool {
         self.regaining().is_some_and(|regaining| regaining.lacking.remove(&digest).is_some())
     }
 }
 
 impl Replica {
-    /// Does this replica, which is silent, hold again what it may have promised? Asks for it if it did not yet.
+    /// Whether this non-voting replica has refetched the requests that it may have acknowledged. The first call starts
+    /// the refetching.
     pub(super) fn holds_what_it_promised(&mut self, now: Time, is_founding: bool, actions: &mut Vec<Action>) -> bool {
         let patience = if is_founding { self.limits.founding_patience } else { self.limits.request_timeout_max };
         let is_done = match &self.promises.progress {
@@ -150,9 +152,10 @@ impl Replica {
         is_done
     }
 
-    /// Tells a silent replica what waits here, even if that is nothing: it waits for the answer.
+    /// Offers the pending requests to a non-voting replica. An empty offer is sent too, because the replica waits for
+    /// it.
     pub(super) fn offer_promised(&mut self, now: Time, to: ReplicaId, actions: &mut Vec<Action>) {
-        // What was promised in a session that has ended can be offered only once it waits under our own name. The other asks again.
+        // An orphan can be offered only after this replica has resubmitted it. The peer will probe again.
         let put_off = self.promises.put_off.entry(to).or_default();
         if *put_off < PUT_OFF_MAX && (self.ended_at.is_some() || self.pending.has_promises_to_renew()) {
             *put_off += 1;
@@ -167,11 +170,11 @@ impl Replica {
         }
     }
 
-    /// Fetches what is offered and neither waits here nor was ordered.
+    /// Fetches the offered requests that are neither pending nor ordered.
     pub(super) fn on_offer(&mut self, sender: ReplicaId, offer: &[(RequestId, Digest)], actions: &mut Vec<Action>) {
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
         if self.promises.regaining().is_some() {
-            // What came before, for whatever reason, is promised from here on.
+            // Offered requests that are already here count as promised from now on.
             for (_, digest) in offer {
                 self.pending.promise(*digest, &self.limits);
             }
@@ -189,14 +192,14 @@ impl Replica {
         is_open && self.pending.body(digest).is_none()
     }
 
-    /// Bodies came from this one that were lacking. More of what it was asked for may have been too much for a message.
+    /// Missing bodies arrived from this replica. Asks for the rest, which may not have fitted into one message.
     pub(super) fn fetch_rest(&mut self, from: ReplicaId, actions: &mut Vec<Action>) {
         if let Some(regaining) = self.promises.regaining() {
             fetch(from, regaining.asked_of(from), actions);
         }
     }
 
-    /// Asks for what was offered and did not come, each of another replica that holds it if there is one.
+    /// Asks again for offered bodies that did not arrive, each from another holder if there is one.
     pub(super) fn fetch_promised(&mut self, actions: &mut Vec<Action>) {
         let Some(regaining) = self.promises.regaining() else { return };
         let mut lacking = std::mem::take(&mut regaining.lacking);
@@ -212,7 +215,8 @@ impl Replica {
         }
     }
 
-    /// A replica that was silent and speaks again is offered what waits here once more: one of an earlier release has not asked for it.
+    /// Offers the pending requests to a replica that was just readmitted, because a replica of an earlier release does
+    /// not ask for them.
     pub(super) fn offer_to_forgetful(
         &mut self,
         now: Time,
@@ -240,10 +244,11 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
     }
 }
 
-/// A client can end sessions all the time, and must not keep all other requests from being offered.
+/// Most consecutive offers that are deferred. A client can end sessions continuously, and must not block the offer of
+/// all other requests.
 const PUT_OFF_MAX: u8 = 2;
 
-/// So many offers of one replica are kept while its answer does not come.
+/// Most offers of one replica that are recorded while its reply is missing.
 const OFFERS_MAX: usize = 4;
 
 #[cfg(test)]

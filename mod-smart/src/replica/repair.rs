@@ -1,5 +1,6 @@
-//! Repairing what the network lost: statements of where one stands, votes and proposals sent again, bodies and batches
-//! fetched.
+//! Retransmission of what the network lost.
+//!
+//! Replicas exchange STATUS messages, resend votes and proposals, and fetch missing bodies and batches.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,8 @@ impl Fetching {
 }
 
 impl Replica {
-    /// The link to a peer is up: say where we stand, and it will send what we lack, and ask for what it lacks.
+    /// The link to a peer is up. The STATUS lets the peer resend what this replica lacks, and fetch what it lacks
+    /// itself.
     pub(super) fn on_connected(&mut self, peer: ReplicaId, actions: &mut Vec<Action>) {
         send(peer, Message::Status(self.status()), actions);
         self.probe(peer, actions);
@@ -51,9 +53,9 @@ impl Replica {
         self.judge_leader(now, actions);
     }
 
-    /// A peer says where it stands. If it is in another regency, one of us learns of the later one. If it works on the
-    /// same instance, it is sent our part in it again; if it is ahead, we catch up. If it is behind, it learns so from our
-    /// own status and asks.
+    /// Handles a peer's STATUS. If the regencies differ, the replica in the earlier one learns of the later. If the
+    /// peer works on the same instance, this replica resends its proposal and votes. If the peer is ahead, this replica
+    /// catches up. A lagging peer starts its own catch-up when it receives this replica's STATUS.
     pub(super) fn on_status(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         if sender == self.me {
             return;
@@ -84,12 +86,13 @@ impl Replica {
         }
     }
 
-    /// Answering costs more than asking: a peer is told again so often and no more.
+    /// Rate-limits retransmissions to a peer, because a reply costs more than a request.
     pub(super) fn may_repair(&mut self, now: Time, peer: ReplicaId) -> bool {
         self.peers.entry(peer).or_default().repairs.take_one(now, self.limits.fetch_interval, REPAIRS_MAX as usize)
     }
 
-    /// Asks for what open instances lack, unless that is under way: of `from`, or of whoever must have it.
+    /// Fetches what open instances lack, unless a fetch is in progress: from `from`, or else from a replica that must
+    /// hold it.
     pub(super) fn fetch_missing(&mut self, now: Time, from: Option<ReplicaId>, actions: &mut Vec<Action>) {
         if self.fetching.due.is_some() {
             return;
@@ -101,7 +104,7 @@ impl Replica {
         }
     }
 
-    /// A decided batch lacks bodies although it was never proposed to us validly: look for them with whoever voted.
+    /// Fetches, from its voters, the bodies of a decided batch that was never validly proposed to this replica.
     pub(super) fn fetch_decided_bodies(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let pending = &self.pending;
         let Some(instance) = self.instances.get_mut(&id) else { return };
@@ -118,7 +121,7 @@ impl Replica {
         self.fetch_missing(now, None, actions);
     }
 
-    /// Tells what a batch consists of, to whoever holds a certificate or a proof for it.
+    /// Sends the request digests of a batch to a replica that knows only its certificate or proof.
     pub(super) fn on_fetch_batch(
         &mut self,
         now: Time,
@@ -134,7 +137,7 @@ impl Replica {
         }
     }
 
-    /// A batch that we asked for: only one that a certificate or a proof names is of use.
+    /// Handles a fetched batch. It is used only if a certificate or a proof names it.
     pub(super) fn on_batch(&mut self, now: Time, id: InstanceId, requests: Vec<Digest>, actions: &mut Vec<Action>) {
         let digest = Digest::of_batch(&requests);
         let wanted = self.wanted_batches().into_iter().find(|wanted| wanted.instance == id && wanted.digest == digest);
@@ -168,7 +171,7 @@ impl Replica {
         wanted
     }
 
-    /// Gives bodies away, each once, as many as fit into a message and into what a peer gets in a fetch interval.
+    /// Sends requested bodies, each once, as many as fit into one message and the peer's rate limit.
     pub(super) fn on_fetch_bodies(
         &mut self,
         now: Time,
@@ -187,7 +190,7 @@ impl Replica {
             }
             bodies.push(request.clone());
         }
-        // Looking for what is not here costs something, too.
+        // Failed lookups count against the rate limit too.
         peer.bodies.add(digests.len().saturating_sub(bodies.len()) * size_of::<Digest>());
         if !bodies.is_empty() {
             peer.bodies.add(bodies.iter().map(|request| request.bytes().len()).sum());
@@ -195,8 +198,8 @@ impl Replica {
         }
     }
 
-    /// Bodies that we asked for, for a proposal or after an offer. Their clients' seals were checked; what no proposal
-    /// lacks comes in like any request, within its client's share.
+    /// Handles bodies fetched for a proposal or after an offer. Their clients' seals are already verified. A body that
+    /// no proposal needs is admitted like any request, within its client's share.
     pub(super) fn on_bodies(
         &mut self,
         now: Time,
@@ -234,7 +237,7 @@ impl Replica {
         }
         holders.insert(self.leader());
         let next = holders.iter().find(|r| *r != self.me && !self.fetching.asked.contains(*r));
-        // Everybody was asked. What a quorum wrote, some replica holds, whoever it is: another round asks all.
+        // All known holders were asked. Some replica holds every batch that a quorum wrote, so the next round asks all.
         if next.is_none() {
             self.fetching.asked = Voters::NONE;
             holders = self.view.replicas().collect();
@@ -268,6 +271,6 @@ struct Wanted {
     instance: InstanceId,
     epoch: Epoch,
     digest: Digest,
-    /// Who wrote or accepted it.
+    /// The replicas that voted for it.
     holders: Voters,
 }

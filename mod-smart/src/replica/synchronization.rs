@@ -1,8 +1,11 @@
-//! The synchronization phase (thesis, algorithms 3 and 4): STOP, STOPDATA, SYNC, and what a regency begins with.
+//! The synchronization phase, which changes the leader: STOP, STOPDATA, SYNC.
+//!
+//! Source: thesis, algorithms 3 and 4.
 //!
 //! A replica *wants* a regency when it asks the others to leave every earlier one. It *enters* a regency when a quorum
-//! wants it: from then on it votes for nothing of an earlier one, and says in its STOPDATA where it stood. The regency
-//! *begins* with its SYNC. Wanting is not leaving: until a quorum agrees, a replica goes on in the regency it is in.
+//! wants it. From then on it votes in no earlier regency, and it reports its state in its STOPDATA. The regency
+//! *begins* with its SYNC. Until a quorum agrees, a replica that wants a later regency keeps working in the current
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +20,21 @@ use crate::selection::{self, Binding};
 use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::synchronization::{Claim, SignedStopData, StopData, Sync};
 
-/// Where this replica stands in the sequence of regencies.
+/// This replica's state in the sequence of regencies.
 #[derive(Debug, Default)]
 pub(crate) struct Regencies {
     /// The regency this replica is in.
     pub(crate) current: Regency,
     /// The SYNC of the newest regency that began here. None in the first, which needs none.
     pub(crate) sync: Option<Sync>,
-    /// Is it the leader's own? Another hand can put a STOPDATA of its own in the place of one that binds what others are bound to.
+    /// Whether the SYNC came from the leader. A faulty replica that forwards it can replace a binding STOPDATA by its
+    /// own.
     is_leaders: bool,
     /// The regency every replica asks for, this one among them.
     stops: BTreeMap<ReplicaId, Regency>,
     /// The highest regency this replica ever asked for, whether or not it still does.
     asked: Regency,
-    /// Since when it asks for one that was not entered.
+    /// Since when it has been asking for a regency that was not entered.
     asking_since: Option<Time>,
     /// The newest STOPDATA of every replica, for regencies that this one leads.
     collects: BTreeMap<ReplicaId, SignedStopData>,
@@ -41,7 +45,7 @@ pub(crate) struct Regencies {
 }
 
 impl Regencies {
-    /// Continues from the journal.
+    /// Restores the state from the journal.
     pub(crate) fn recover(asked: Asked, entered: Regency, sync: Option<Sync>, me: ReplicaId) -> Self {
         let begun = sync.as_ref().map_or(Regency(0), |sync| sync.regency);
         let current = entered.max(begun);
@@ -49,12 +53,12 @@ impl Regencies {
         Self { current, sync, stops, asked: asked.highest, ..Self::default() }
     }
 
-    /// Has the current regency begun here?
+    /// Whether the current regency has begun here.
     pub(crate) fn is_synced(&self) -> bool {
         self.begun() == self.current
     }
 
-    /// What was asked for before a restart is asked for anew.
+    /// Restarts the expiry of a STOP that was sent before a restart.
     pub(crate) fn start_clock(&mut self, now: Time) {
         self.asking_since.get_or_insert(now);
     }
@@ -69,7 +73,7 @@ impl Regencies {
         self.stops.get(&replica).copied().unwrap_or_default()
     }
 
-    /// A replica lost its disk: it does not stand by what it asked for.
+    /// Discards the STOP of a replica that lost its disk.
     pub(crate) fn forget_stop(&mut self, replica: ReplicaId) {
         self.stops.remove(&replica);
     }
@@ -82,19 +86,19 @@ impl Regencies {
         self.sync.as_ref().map_or(&[], |sync| &sync.collects)
     }
 
-    /// Those who want this regency or a later one.
+    /// The replicas that want this regency or a later one.
     fn wanting(&self, regency: Regency) -> Voters {
         self.stops.iter().filter(|(_, wanted)| **wanted >= regency).map(|(replica, _)| *replica).collect()
     }
 
-    /// The highest regency among those wanted for which `enough` of the replicas are.
+    /// The highest regency that `enough` replicas want.
     fn highest_wanted(&self, enough: impl Fn(Voters) -> bool) -> Regency {
         let wanted = self.stops.values().copied().filter(|wanted| enough(self.wanting(*wanted)));
         wanted.max().unwrap_or_default()
     }
 }
 
-/// What a journal tells of the regencies that its replica asked for.
+/// The regencies that the journal's STOP records name.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Asked {
     pub(crate) highest: Regency,
@@ -102,14 +106,14 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// Reads one more.
+    /// Replays one STOP record.
     pub(crate) fn read(&mut self, regency: Regency) {
         *self = Self { highest: self.highest.max(regency), last: regency };
     }
 }
 
 impl Replica {
-    /// Asks the others to leave the current regency. Asking again says nothing new; the statement of standing repeats it.
+    /// Asks the others to leave the current regency. A second call does nothing, because STATUS repeats the STOP.
     pub(super) fn stop(&mut self, now: Time, reason: StopReason, actions: &mut Vec<Action>) {
         let next = self.regencies.current.next();
         if self.is_silent() || self.regencies.wants(self.me) >= next {
@@ -120,7 +124,7 @@ impl Replica {
         self.follow_stops(now, actions);
     }
 
-    /// A peer says what it asks for. That can be less than before, see [`Self::lapse_when_due`].
+    /// Records the regency that a peer's STATUS asks for. It can be lower than before, see [`Self::lapse_when_due`].
     fn on_wish(&mut self, now: Time, sender: ReplicaId, wanted: Regency, actions: &mut Vec<Action>) {
         let known = self.regencies.stops.insert(sender, wanted).unwrap_or_default();
         if wanted > known {
@@ -137,7 +141,8 @@ impl Replica {
         }
     }
 
-    /// At `f + 1` heads one of them is correct and has a reason: this replica joins. At a quorum the regency is entered.
+    /// Joins a STOP of `f + 1` replicas, because one of them is correct and has a reason. Enters the regency at a
+    /// quorum.
     pub(super) fn follow_stops(&mut self, now: Time, actions: &mut Vec<Action>) {
         let view = self.view.clone();
         let joined = self.regencies.highest_wanted(|voters| view.is_any_correct(voters));
@@ -159,15 +164,15 @@ impl Replica {
         actions.push(Action::Send(Recipients::Others, Message::Stop(regency)));
     }
 
-    /// When this replica no longer asks for a regency that nobody entered with it.
+    /// When this replica's STOP expires if no quorum joins it.
     pub(super) fn lapse_deadline(&self) -> Option<Time> {
         let is_asking = self.regencies.is_synced() && self.regencies.wants(self.me) > self.regencies.current;
         let since = self.regencies.asking_since.filter(|_| is_asking && !self.is_silent())?;
         Some(since.after(self.limits.request_timeout_max * TIMEOUTS_ASKING))
     }
 
-    /// What was asked for in vain lapses: or `f` liars could depose a correct leader at any later time, with the help of one
-    /// correct replica that once had a reason. If it has one still, it asks again.
+    /// Withdraws a STOP that no quorum joined. Otherwise `f` faulty replicas could depose a correct leader at any later
+    /// time, using the old STOP of one correct replica. If the reason persists, the replica sends STOP again.
     pub(super) fn lapse_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         if self.lapse_deadline().is_some_and(|due| now >= due) {
             self.regencies.stops.insert(self.me, self.regencies.current);
@@ -177,7 +182,7 @@ impl Replica {
         }
     }
 
-    /// A quorum left every earlier regency (Alg. 3 line 11). What was seen of them is reported to the new leader.
+    /// A quorum has left every earlier regency (Alg. 3 line 11). Reports this replica's state to the new leader.
     fn enter(&mut self, now: Time, regency: Regency, actions: &mut Vec<Action>) {
         assert!(regency > self.regencies.current, "regencies only grow");
         self.move_to(now, regency);
@@ -201,8 +206,8 @@ impl Replica {
         self.count_early();
     }
 
-    /// Says STOPDATA to the leader of the current regency. It is computed anew each time: what it tells is durable, and
-    /// grows only.
+    /// Sends STOPDATA to the leader of the current regency. It is recomputed each time: its content is durable and only
+    /// grows.
     pub(crate) fn report_standing(&mut self, actions: &mut Vec<Action>) {
         if self.is_silent() {
             return;
@@ -224,7 +229,7 @@ impl Replica {
         actions.push(Action::Sign(Recipients::One(self.leader()), Statement::StopData(data)));
     }
 
-    /// STOPDATA for a regency that this replica leads (Alg. 3 lines 12 to 16). It was checked before it came here.
+    /// Handles a STOPDATA for a regency that this replica leads (Alg. 3 lines 12 to 16). It is already verified.
     pub(super) fn on_stop_data(&mut self, now: Time, collect: SignedStopData, actions: &mut Vec<Action>) {
         let (sender, regency) = (collect.sender, collect.data.regency);
         if self.view.leader(regency) != self.me || regency < self.regencies.current || self.is_silent() {
@@ -249,7 +254,7 @@ impl Replica {
         self.begin_when_enough(now, actions);
     }
 
-    /// As many STOPDATA as one may wait for are a SYNC, whether or not the STOPs before them were seen.
+    /// Builds the SYNC from `n - f` STOPDATA messages, whether or not the preceding STOPs were received.
     fn begin_when_enough(&mut self, now: Time, actions: &mut Vec<Action>) {
         let heard = |regency: Regency| -> Voters {
             let collects = self.regencies.collects.iter();
@@ -265,8 +270,8 @@ impl Replica {
         self.begin(now, sync, Recipients::Others, actions);
     }
 
-    /// SYNC (Alg. 4): whoever shows it, its parts prove that the regency began. The leader's own takes the place of another's, for the leader
-    /// proposes what that one binds.
+    /// Handles a SYNC (Alg. 4). Its parts prove that the regency began, regardless of the sender. The leader's own SYNC
+    /// replaces a forwarded one, because the leader proposes what its own binds.
     pub(super) fn on_sync(&mut self, now: Time, sender: ReplicaId, sync: Sync, actions: &mut Vec<Action>) {
         if !sync.is_grounded(self.limits.instances_open_max) || sync.regency < self.regencies.current {
             return;
@@ -280,7 +285,7 @@ impl Replica {
         }
     }
 
-    /// Votes that were cast stand, and none is cast twice.
+    /// Replaces a forwarded SYNC by the leader's. Votes already cast remain, and none is cast twice.
     fn exchange(&mut self, now: Time, sync: Sync, actions: &mut Vec<Action>) {
         if self.regencies.sync.as_ref() == Some(&sync) {
             return;
@@ -292,7 +297,8 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// Is what the leader is bound to known here for certain, so that a proposal can convict it?
+    /// Whether this replica knows for certain what the leader is bound to, so that a proposal can prove the leader
+    /// faulty.
     pub(super) fn knows_what_binds(&self) -> bool {
         self.regencies.begun() == Regency(0) || self.regencies.is_leaders
     }
@@ -320,8 +326,8 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// A SYNC that an earlier release has accepted may not prove what was open beside the last deliveries. Nobody who lacks it takes
-    /// it any more, so the regency after it is asked for.
+    /// A SYNC that an earlier release accepted may lack the proofs for the window of its last deliveries. Other
+    /// replicas no longer accept it, so this replica asks for the next regency.
     pub(super) fn leave_ungrounded(&mut self, now: Time, actions: &mut Vec<Action>) {
         let (window, next) = (self.limits.instances_open_max, self.regencies.current.next());
         let is_grounded = self.regencies.sync.as_ref().is_none_or(|sync| sync.is_grounded(window));
@@ -331,7 +337,7 @@ impl Replica {
         }
     }
 
-    /// Decisions that the SYNC proves are decisions here, too; their batches are fetched if they are not known.
+    /// Adopts the decisions that the SYNC proves. Unknown batches are fetched later.
     pub(crate) fn adopt_proofs(&mut self) {
         let first = self.delivered.next();
         for id in (first.0..first.0 + self.limits.instances_open_max).map(InstanceId) {
@@ -352,7 +358,7 @@ impl Replica {
         selection::binding(instance, self.regencies.collects())
     }
 
-    /// Who can tell what the batch of a certificate is that the current regency's SYNC holds.
+    /// The replicas that hold the batch of a certificate in the current regency's SYNC.
     pub(super) fn holders_of(&self, written: &WriteCertificate) -> Voters {
         selection::holders(written, self.regencies.collects())
     }
@@ -367,7 +373,7 @@ impl Replica {
         selection::highest_bound(self.regencies.collects())
     }
 
-    /// May this batch be proposed for this instance in the current regency?
+    /// Whether the SYNC forbids this batch for this instance.
     pub(super) fn is_bound_otherwise(&self, instance: InstanceId, digest: Digest) -> bool {
         match self.binding(instance).digest() {
             Some(bound) => bound != digest,
@@ -375,8 +381,8 @@ impl Replica {
         }
     }
 
-    /// A vote of a regency that did not begin here yet waits for it. One owner, one regency for each sender, and no more
-    /// than its votes for the instances that are open or early.
+    /// Buffers a vote of a regency that has not begun here. For each sender only one regency is kept, with at most two
+    /// votes for each open or early instance.
     pub(super) fn keep_early(&mut self, vote: SignedVote) {
         let kept_max = 2 * (self.limits.instances_open_max + self.limits.instances_early_max) as usize;
         let kept = self.regencies.early.entry(vote.voter).or_default();
@@ -407,18 +413,18 @@ impl Replica {
         }
     }
 
-    /// A peer says which regency it is in, and which one it asks for.
+    /// Handles the regency fields of a peer's STATUS.
     pub(super) fn follow_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         self.offer_to_forgetful(now, sender, status, actions);
         self.on_wish(now, sender, status.wants.max(status.regency), actions);
         self.grant_regency(now, sender, status, actions);
     }
 
-    /// A peer is told what it lacks: our STOP, our STOPDATA, or the SYNC.
+    /// Retransmits the STOP, STOPDATA or SYNC that a peer lacks.
     pub(super) fn repair_regency(&mut self, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let (current, synced) = (self.regencies.current, self.regencies.is_synced());
         let is_behind = status.regency < current || (status.regency == current && !status.is_synced);
-        // A leader that lost its disk may have one from another hand, and nobody is to take that for its own.
+        // A leader that lost its disk may hold a forwarded SYNC. It must not send that one as its own.
         let may_be_anothers = |regency| self.view.leader(regency) == self.me && (self.is_silent() || !synced);
         if is_behind
             && let Some(sync) = self.regencies.sync.clone()
@@ -431,15 +437,15 @@ impl Replica {
         if status.wants < wants && status.regency < wants && !self.is_silent() {
             send(sender, Message::Stop(wants), actions);
         }
-        // Its SYNC is the answer, also when somebody else has shown one.
+        // The leader answers a STOPDATA with its own SYNC, which is needed even if a forwarded one has arrived.
         let lacks_its_sync = !synced || !self.knows_what_binds();
         if lacks_its_sync && self.leader() == sender && status.regency <= current {
             self.report_standing(actions);
         }
     }
 
-    /// A proposal that contradicts the SYNC: the leader can see as well as we do what is bound. Up to the base a leader of an
-    /// earlier release may see it otherwise.
+    /// Reports a proposal that contradicts the SYNC, from which the leader computes the same bindings. Up to the base,
+    /// a leader of an earlier release may compute others.
     pub(super) fn reject_unbound(&self, id: InstanceId, actions: &mut Vec<Action>) {
         if self.knows_what_binds() && (self.binding(id).digest().is_some() || id > self.base()) {
             report(self.leader(), MisbehaviourKind::UnboundProposal, actions);
@@ -447,7 +453,7 @@ impl Replica {
     }
 }
 
-/// A replica asks in vain for a regency for so many of the longest timeouts.
+/// A STOP expires after this multiple of the longest timeout.
 const TIMEOUTS_ASKING: u32 = 2;
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
-//! Tentative delivery (WHEAT, thesis 5.3.2): a batch is given to the application as soon as a quorum has written it, while
-//! its ACCEPTs are under way.
+//! Tentative delivery (WHEAT, thesis 5.3.2): a batch is delivered once a quorum has written it, before its ACCEPTs.
 //!
-//! What is tentative may be taken back, once: when a regency ends before the decision. So the application keeps it apart
-//! from what is decided. A certificate that a quorum of correct members has acted on binds the instance for ever (the
-//! selection rule), which is why signatures of such a quorum, all of one regency, make a block final before it is decided.
+//! A tentative delivery is rolled back if the regency ends before the decision, so the application keeps it apart from
+//! decided state. A certificate that the correct members of a quorum have acted on binds the instance for ever (the
+//! selection rule). That is why the signatures of such a quorum, all from one regency, make a block final before it is
+//! decided.
 //!
-//! Three conditions, each found by the model (PROTOCOL.md): the certificate is durable before anything follows from it; the
-//! instances below are delivered, or tentatively so in the same regency; and no SYNC has carried the instance over, for
-//! signatures of several regencies over equal bytes would add up at a peer, who sees no regency.
+//! The model shows that three conditions are needed (`PROTOCOL.md#how-it-is-checked`). The certificate is durable
+//! before it has any effect. All earlier instances are delivered, or tentatively delivered in the same regency. No SYNC
+//! has carried the instance over, because a Fabric peer sees no regency and would combine signatures of several
+//! regencies over equal bytes.
 
 use std::collections::VecDeque;
 
@@ -23,13 +24,13 @@ use crate::surface::{Action, Tentative};
 pub(crate) struct Ahead {
     /// The batches, in instance order, the first one right after the last delivered instance.
     batches: VecDeque<(InstanceId, Digest)>,
-    /// The sessions after the last of them. None before the first, and after anything was taken back.
+    /// The sessions after the last of them. `None` before the first, and after a rollback.
     sessions: Option<Sessions>,
 }
 
 impl Replica {
-    /// Gives the application what a quorum has written here in the current regency. Where no WRITEs are needed nothing is known
-    /// of a quorum before the decision.
+    /// Delivers the batches that a quorum has written in the current regency. Does nothing in crash-only mode, which
+    /// has no quorum before the decision.
     pub(super) fn deliver_tentatively(&mut self, actions: &mut Vec<Action>) {
         if !self.limits.tentative || !self.view.has_writes() || !self.is_voting() {
             return;
@@ -51,7 +52,8 @@ impl Replica {
         }
     }
 
-    /// The batch that this replica has accepted in this epoch, so that its certificate is durable, if every body is here.
+    /// The batch that this replica has accepted in this epoch, so that its certificate is durable, if every body is
+    /// here.
     fn written_here(&self, id: InstanceId) -> Option<(Digest, Vec<Sealed<Request>>)> {
         let (epoch, instance) = (self.epoch(), self.instances.get(&id)?);
         let digest = instance.certificate(epoch).filter(|_| instance.has_accepted(epoch))?.digest();
@@ -59,13 +61,13 @@ impl Replica {
         Some((digest, bodies.collect::<Option<_>>()?))
     }
 
-    /// Can this instance have been open when the current regency began? In the first regency none was.
+    /// Whether this instance may have been open when the current regency began. Never true in the first regency.
     fn is_carried_over(&self, id: InstanceId) -> bool {
         self.regencies.current > Regency(0) && id.0 <= self.base().0 + self.limits.instances_open_max
     }
 
-    /// An instance is about to be delivered with this batch. If it is not what was delivered tentatively, all of that is
-    /// taken back.
+    /// Called before an instance is delivered. If its batch differs from the tentative one, all tentative deliveries
+    /// are rolled back.
     pub(super) fn settle(&mut self, instance: InstanceId, digest: Digest, actions: &mut Vec<Action>) {
         match self.ahead.batches.pop_front() {
             Some(front) if front == (instance, digest) => {}
@@ -77,7 +79,7 @@ impl Replica {
         }
     }
 
-    /// The regency was left, or a state is taken over: what is not delivered need not come to be.
+    /// Rolls back all tentative deliveries, when the regency ends or a state is installed.
     pub(super) fn retract(&mut self, actions: &mut Vec<Action>) {
         if !self.ahead.batches.is_empty() {
             actions.push(Action::Retract);

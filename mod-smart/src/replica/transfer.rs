@@ -1,9 +1,10 @@
-//! Taking over a state that the log no longer leads to: a stable checkpoint, chunk by chunk, from several replicas.
+//! State transfer: fetches a stable checkpoint in chunks from several replicas, when their logs are too short.
 //!
-//! It begins with the answer to a question of ours, and its certificate proves that a quorum has that state. Every chunk is
-//! checked alone, so a liar costs one chunk, and is asked no more. While chunks come, nothing takes the place of this
-//! state; when none comes any more, or everybody who had it has a newer one instead, that may replace it: chunks that are
-//! the same are kept. Ordinary delivery goes on meanwhile and ends the transfer if it gets there first.
+//! It starts with the reply to a catch-up request, whose certificate proves that a quorum has that state. Every chunk
+//! is verified separately, so a faulty helper costs one chunk and is not asked again. While chunks arrive, the target
+//! state stays the same. A newer state may replace it when no more chunks arrive, or when all helpers have moved on;
+//! equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it reaches the checkpoint
+//! first.
 
 mod incoming;
 
@@ -19,14 +20,14 @@ use crate::record::Record;
 use crate::sessions::Sessions;
 use crate::surface::{Action, MisbehaviourKind};
 
-/// A state on its way here, if there is one.
+/// The state transfer in progress, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Transfer {
     incoming: Option<Incoming>,
     installing: Option<Installing>,
 }
 
-/// A state that the shell makes durable.
+/// A state that the host is making durable.
 #[derive(Debug)]
 struct Installing {
     checkpoint: StableCheckpoint,
@@ -39,19 +40,20 @@ impl Transfer {
         self.incoming.as_ref().map(Incoming::deadline)
     }
 
-    /// Is there nothing to gain from asking for decisions now?
+    /// Whether the transfer is advancing, so that asking for decisions would gain nothing.
     pub(crate) fn is_progressing(&self, now: Time) -> bool {
         self.installing.is_some() || self.incoming.as_ref().is_some_and(|incoming| incoming.is_progressing(now))
     }
 }
 
 impl Replica {
-    /// A state is being made durable: nothing is delivered until the shell says so.
+    /// Whether a state is being made durable. Nothing is delivered until the host confirms it.
     pub(super) const fn is_installing(&self) -> bool {
         self.transfer.installing.is_some()
     }
 
-    /// The decisions we asked for are no longer kept, but the state after them is. Certificate and manifest were checked.
+    /// The requested decisions are no longer kept, but the state after them is. Certificate and manifest are already
+    /// verified.
     pub(super) fn on_stable(
         &mut self,
         now: Time,
@@ -61,7 +63,7 @@ impl Replica {
         actions: &mut Vec<Action>,
     ) {
         let running = self.transfer.incoming.as_mut();
-        // A helper that has a newer one does not keep the one we ask for.
+        // A helper that announces a newer state no longer has the requested one.
         let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.is_gone(sender));
         let is_asked = has_gone || self.catching_up.has_asked(sender);
         if !is_asked || checkpoint.instance() <= self.delivered || self.is_installing() {
@@ -84,8 +86,8 @@ impl Replica {
         self.install_when_complete(actions);
     }
 
-    /// Gives a chunk away, or tells of the state that took its place. Asking costs less than answering, so a peer gets so
-    /// many in a fetch interval and no more.
+    /// Sends a chunk, or announces the state that replaced it. Rate-limited for each peer, because a reply costs more
+    /// than a request.
     pub(super) fn on_fetch_chunk(
         &mut self,
         now: Time,
@@ -146,8 +148,8 @@ impl Replica {
         }
     }
 
-    /// All chunks are here: the state is handed to the shell. What a quorum signed reads as a state, unless more lie
-    /// than may; then the transfer is given up.
+    /// Passes a complete state to the host. A state that a quorum signed decodes unless more than `f` replicas are
+    /// faulty; the transfer is then abandoned.
     fn install_when_complete(&mut self, actions: &mut Vec<Action>) {
         let Some(incoming) = self.transfer.incoming.take_if(|incoming| incoming.is_complete()) else { return };
         let (checkpoint, manifest, state) = incoming.into_state();
@@ -162,7 +164,7 @@ impl Replica {
         self.transfer.installing = Some(Installing { checkpoint, manifest, sessions: windows });
     }
 
-    /// The state is durable and the application continues from it: so does the core.
+    /// The state is durable and the application has loaded it, so the core continues from it too.
     pub(super) fn on_state_installed(&mut self, now: Time, instance: InstanceId, actions: &mut Vec<Action>) {
         let installed = self.transfer.installing.take_if(|installing| installing.checkpoint.instance() == instance);
         let Some(Installing { checkpoint, manifest, sessions }) = installed else { return };
@@ -183,5 +185,5 @@ impl Replica {
     }
 }
 
-/// Fetch intervals that a chunk may take.
+/// The chunk timeout, in fetch intervals.
 const CHUNK_PATIENCE: u32 = 4;

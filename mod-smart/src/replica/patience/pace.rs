@@ -1,10 +1,10 @@
-//! How slow a leader may be, and what that is measured by.
+//! Detection of a leader that is slow but stays below the timeout.
 //!
-//! The measure is the *accept time*: from a WRITE certificate to the delivery, as the replicas report it to each other. The
-//! `f + 1`-th smallest report counts: at least one correct replica sees no less. That is not enough against a leader that
-//! lies: if it keeps one correct replica waiting and its own ACCEPT back, a quorum has to wait, and everybody but the one
-//! sees votes that take long. So what is measured under a leader raises its own limits only so far; beyond that it takes
-//! what was measured under `f` others, which with it are `f + 1`, so that one of them is correct.
+//! The reference is the *accept time*: from a WRITE certificate to the delivery, as the replicas report it to each
+//! other. The `f + 1`-th smallest report counts, so at least one correct replica measures no less. That is not enough
+//! against a malicious leader. If it delays one correct replica and withholds its own ACCEPT, every quorum has to wait,
+//! and all other replicas measure slow votes. So measurements under a leader raise its own limits only up to a cap.
+//! Higher limits also need measurements under `f` other leaders, so that one of the `f + 1` is correct.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Pace {
         self.total += taken;
     }
 
-    /// The average, if the window is over; then the next one begins.
+    /// Returns the average if the window is complete, and starts the next window.
     fn end(&mut self, now: Time, instances: u64) -> Option<Duration> {
         if self.instances < instances || now < self.since.after(PACE_TIME_MIN) {
             return None;
@@ -56,7 +56,7 @@ impl Replica {
         self.confirmed(reports.chain([(own, self.me)]), Voters::NONE).unwrap_or(own)
     }
 
-    /// As much of that as does not rest on the word of the leader that is judged by it.
+    /// The agreed accept time, capped so that the current leader cannot inflate it alone.
     pub(super) fn trusted_accept_time(&self) -> Duration {
         let agreed = self.agreed_accept_time();
         let leader = [self.leader()].into_iter().collect();
@@ -67,7 +67,7 @@ impl Replica {
         agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNSHOWN_MAX))
     }
 
-    /// The least time that a correct replica answers for, if these were heard already: one of the witnesses up to it is.
+    /// The smallest time at which the replicas that report it or less, together with `heard`, include a correct one.
     fn confirmed(&self, times: impl Iterator<Item = (Duration, ReplicaId)>, mut heard: Voters) -> Option<Duration> {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
@@ -75,14 +75,14 @@ impl Replica {
         times.iter().map(|(_, witness)| *witness).position(is_last).map(|at| times[at].0)
     }
 
-    /// The other replicas' last regencies, as far as they were judged in them.
+    /// The measurements from the last regency of each other leader, where there are any.
     fn judged_others(&self) -> impl Iterator<Item = (ReplicaId, &Judged)> {
         let current = self.regencies.current;
         let oldest = Regency(current.0.saturating_sub(self.view.n() as u64 - 1));
         self.patience.judged.range(oldest..current).map(|(regency, judged)| (self.view.leader(*regency), judged))
     }
 
-    /// Looks at the windows that have ended.
+    /// Evaluates the windows that are complete.
     pub(super) fn is_leader_slow(&mut self, now: Time) -> bool {
         let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
         let floor = self.limits.pace_floor.max(self.allowed());
@@ -107,13 +107,13 @@ impl Replica {
         is_slow
     }
 
-    /// What the operators allow every leader: a third more than what they say that a decision takes.
+    /// The configured allowance for every leader: a third more than `Limits::decision_time`.
     fn allowed(&self) -> Duration {
         self.limits.decision_time / 3 * 4
     }
 
-    /// What an instance may take on average over a long window: as much as votes explain, or, once everybody had a turn, a
-    /// third more than under the best of the others.
+    /// The limit on the average instance time over a long window: what the votes explain or, once every replica has
+    /// led, a third more than under the fastest other leader.
     fn fine_limit(&self) -> Duration {
         let fair = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_FAIR_INSTANCE);
         let floor = self.limits.pace_floor.saturating_mul(2).max(self.allowed());
@@ -126,16 +126,16 @@ impl Replica {
 /// An instance whose leader takes several times what the three phases need is slow.
 const ACCEPT_TIMES_PER_INSTANCE: u32 = 12;
 
-/// The three phases of a fair instance, and one more for the leader's own delivery and sync, and for what the network does.
+/// The three phases of an instance, plus one for the leader's own delivery, its disk sync and network jitter.
 const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 
-/// A window in which little may be said against a leader is longer than one in which much is.
+/// The stricter limit is averaged over a longer window.
 const WINDOWS_PER_LONG_WINDOW: u64 = 8;
 
-/// An accept time up to this one is believed under any leader: that of a group that is spread over a continent or two.
+/// An accept time up to this is trusted under any leader. It suits a group that spans one or two continents.
 const ACCEPT_TIME_UNSHOWN_MAX: Duration = Duration::from_millis(50);
 
 const PACE_DOUBLINGS_MAX: u32 = 8;
 
-/// A shorter time says nothing about a leader.
+/// The shortest window that gives a meaningful average.
 const PACE_TIME_MIN: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! What moves the limits of a leader, and what does not.
+//! Tests of how measurements change a leader's limits.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
@@ -13,8 +13,8 @@ fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Replica 1 of four, in this regency. It and replica 2 see this accept time, replica 0 claims the longest there can be,
-/// replica 3 sees a short one.
+/// Replica 1 of four, in this regency. Replicas 1 and 2 measure this accept time, replica 0 reports the longest
+/// possible one, and replica 3 a short one.
 fn replica(regency: u64, accept_time: Duration) -> Replica {
     let view = View::flat(GroupId([1; 32]), 4).unwrap();
     let mut replica = Replica::new(ReplicaId(1), view, Limits::default());
@@ -31,7 +31,7 @@ fn judge(replica: &mut Replica, regency: u64, accept_time: Duration, pace: Durat
     replica.patience.judged.insert(Regency(regency), Judged { accept_time, pace: Some(pace) });
 }
 
-/// After how many instances that take so long each is the leader too slow?
+/// The number of instances of this duration after which the leader counts as slow.
 fn instances_until_slow(replica: &mut Replica, each: Duration) -> Option<u64> {
     (1..=400).find(|instance| {
         let now = Time(0).after(each * *instance as u32);
@@ -84,7 +84,7 @@ fn a_group_in_which_everybody_had_a_turn_keeps_the_best_leader() {
     assert_eq!(instances_until_slow(&mut tried(), millis(241)), Some(128));
 }
 
-/// Between continents votes take longer than a leader is believed about, and the first leader would be replaced for it.
+/// Between continents votes take longer than the trusted accept time, so the first leader would be replaced.
 #[test]
 fn what_operators_say_that_a_decision_takes_is_allowed_to_every_leader() {
     let far = |decision_time| {

@@ -1,4 +1,4 @@
-//! The chunks of one state: which are here, who is asked for which, and who may be asked.
+//! The download of one state's chunks from several helpers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,19 +9,19 @@ use crate::checkpoint::{Manifest, StableCheckpoint};
 use crate::id::{InstanceId, ReplicaId, Time};
 use crate::limits::{CHUNKS_ASKED_MAX, CHUNKS_ASKED_PER_HELPER_MAX};
 
-/// A state of which some chunks are here. Every chunk is here, asked for, or missing.
+/// A partly downloaded state. Every chunk is received, requested or missing.
 #[derive(Debug)]
 pub(super) struct Incoming {
     checkpoint: StableCheckpoint,
     manifest: Manifest,
     chunks: BTreeMap<u32, Bytes>,
-    /// Whom we asked for a chunk, and until when we wait for it.
+    /// The helper and the deadline of each requested chunk.
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
     helpers: BTreeMap<ReplicaId, Helper>,
-    /// When the last chunk came.
+    /// When the last chunk arrived.
     progress: Time,
-    /// When there may be something new to do though nothing came.
+    /// When to check for timeouts.
     due: Time,
     /// How long to wait for a chunk.
     patience: Duration,
@@ -30,20 +30,20 @@ pub(super) struct Incoming {
 /// A replica that may have the state.
 #[derive(Clone, Copy, Debug, Default)]
 struct Helper {
-    /// Times it let us wait since it last helped.
+    /// Its timeouts since its last valid chunk.
     failures: u32,
-    /// It gave a wrong chunk, or has a newer state in the place of this one: it is asked no more.
+    /// It sent a wrong chunk or has moved on to a newer state, so it is not asked again.
     is_useless: bool,
 }
 
-/// What became of a chunk.
+/// The result of checking a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
-    /// It is here already, or nobody asked this replica for it.
+    /// It is a duplicate, or a wrong chunk that was not requested from this replica.
     Unasked,
-    /// It is not what the manifest names.
+    /// It does not match the manifest.
     Wrong,
-    /// It was kept.
+    /// It matches and was stored.
     Right,
 }
 
@@ -71,7 +71,7 @@ impl Incoming {
         self.due
     }
 
-    /// Did a chunk come not long ago, and is there anybody left to ask for the next?
+    /// Whether a chunk arrived recently and a usable helper is left.
     pub(super) fn is_progressing(&self, now: Time) -> bool {
         let has_helper = self.helpers.values().any(|helper| !helper.is_useless);
         has_helper && now < self.progress.after(self.patience * STALLED)
@@ -81,7 +81,7 @@ impl Incoming {
         self.chunks.len() == self.manifest.chunks()
     }
 
-    /// Takes over what an earlier state has in common with this one.
+    /// Reuses the chunks of an earlier download that this state shares.
     pub(super) fn reuse(&mut self, earlier: Option<Self>) {
         let Some(earlier) = earlier else { return };
         for (index, chunk) in earlier.chunks {
@@ -91,17 +91,17 @@ impl Incoming {
         }
     }
 
-    /// This replica has delivered what the state stands for, so it may have it.
+    /// Adds a replica that has delivered the state's instance, and so may have the state.
     pub(super) fn meet(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default();
     }
 
-    /// This replica says that it has the state.
+    /// Resets the timeout count of a replica that has the state.
     pub(super) fn trust_again(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default().failures = 0;
     }
 
-    /// This replica says that it has a newer state. Says whether it was asked for a chunk of this one.
+    /// Handles a helper that announces a newer state. Dismisses it and returns `true` if a chunk was requested from it.
     pub(super) fn is_gone(&mut self, helper: ReplicaId) -> bool {
         let is_asked = self.asked.values().any(|(asked, _)| *asked == helper);
         if is_asked {
@@ -115,7 +115,7 @@ impl Incoming {
         self.give_up(|(asked, _)| *asked == helper);
     }
 
-    /// Takes a chunk if it is the right one. A wrong one makes its sender a liar, if it was asked.
+    /// Stores a chunk if it matches the manifest. A wrong chunk that was requested proves its sender faulty.
     pub(super) fn take(&mut self, now: Time, sender: ReplicaId, index: u32, chunk: Bytes) -> Checked {
         let is_asked = self.asked.get(&index).is_some_and(|(helper, _)| *helper == sender);
         if !is_asked && !self.missing.contains(&index) && !self.asked.contains_key(&index) {
@@ -136,7 +136,7 @@ impl Incoming {
         Checked::Right
     }
 
-    /// Waits no longer for what has not come in time.
+    /// Cancels the requests that have timed out.
     pub(super) fn expire(&mut self, now: Time) {
         let late: BTreeSet<ReplicaId> =
             self.asked.values().filter(|(_, until)| *until <= now).map(|(helper, _)| *helper).collect();
@@ -147,7 +147,7 @@ impl Incoming {
         self.due = now.after(self.patience);
     }
 
-    /// Whom to ask for what now. Those that let us wait least often are asked, each for a few chunks at once.
+    /// The next chunk requests. They go to the helpers with the fewest timeouts, a few to each.
     pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.patience);
@@ -185,7 +185,7 @@ impl Incoming {
         });
     }
 
-    /// The whole state, with what proves it.
+    /// The complete state, with its certificate and manifest.
     pub(super) fn into_state(self) -> (StableCheckpoint, Manifest, Bytes) {
         let mut state = BytesMut::with_capacity(self.chunks.values().map(Bytes::len).sum());
         for chunk in self.chunks.into_values() {
@@ -195,5 +195,5 @@ impl Incoming {
     }
 }
 
-/// A transfer is stalled when nothing came for so many times the patience for a chunk.
+/// A transfer is stalled after this many chunk timeouts without a chunk.
 const STALLED: u32 = 3;
