@@ -9,8 +9,8 @@ mod behind;
 mod checkpoints;
 mod hand_over;
 pub(crate) mod history;
+mod leader_timeout;
 mod ordering;
-mod patience;
 mod pipeline;
 pub(crate) mod probation;
 mod promises;
@@ -28,13 +28,12 @@ use crate::message::{Message, Status};
 use crate::pending::{Entrance, Pending};
 use crate::quorum::View;
 use crate::record::{Decided, Record};
+pub use crate::recovery::{Recovered, RecoveryError, Restored};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{Sessions, Standing};
 use crate::surface::{Action, Answer, Decision, Event, Misbehaviour, MisbehaviourKind, Recipients};
-
-pub use crate::recovery::{Recovered, RecoveryError, Restored};
-pub use patience::StopReason;
+pub use leader_timeout::StopReason;
 
 /// A replica of an ordering group.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ pub struct Replica {
     pub(crate) peers: BTreeMap<ReplicaId, behind::Standing>,
     pub(crate) catching_up: behind::CatchingUp,
     pub(crate) fetching: repair::Fetching,
-    pub(crate) patience: patience::Patience,
+    pub(crate) leader_timeout: leader_timeout::LeaderTimeout,
     pub(crate) pipeline: pipeline::Pipeline,
     pub(crate) checkpoints: checkpoints::Checkpoints,
     pub(crate) transfer: transfer::Transfer,
@@ -94,7 +93,7 @@ impl Replica {
             peers: BTreeMap::new(),
             catching_up: behind::CatchingUp::default(),
             fetching: repair::Fetching::default(),
-            patience: patience::Patience::default(),
+            leader_timeout: leader_timeout::LeaderTimeout::default(),
             pipeline: pipeline::Pipeline::default(),
             checkpoints: checkpoints::Checkpoints::default(),
             transfer: transfer::Transfer::default(),
@@ -151,8 +150,12 @@ impl Replica {
     pub fn deadline(&self) -> Time {
         let fetch = self.fetching.deadline();
         let behind = self.catching_up.deadline();
-        let others =
-            [self.pipeline_deadline(), self.patience_deadline(), self.transfer.deadline(), self.probation.deadline()];
+        let others = [
+            self.pipeline_deadline(),
+            self.leader_timeout_deadline(),
+            self.transfer.deadline(),
+            self.probation.deadline(),
+        ];
         [fetch, behind, self.lapse_deadline(), self.ended_deadline()]
             .into_iter()
             .chain(others)
@@ -325,7 +328,7 @@ impl Replica {
                 return self.fetch_decided_bodies(now, next, actions);
             };
             if let Some(waited_since) = requests.iter().filter_map(|digest| self.pending.since(*digest)).min() {
-                self.patience.voted(now, next, waited_since);
+                self.leader_timeout.voted(now, next, waited_since);
             }
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
@@ -368,7 +371,7 @@ impl Replica {
         }
         self.pending.ordered.delivered(instance);
         if !requests.is_empty() {
-            self.patience.progressed(now, instance);
+            self.leader_timeout.progressed(now, instance);
         }
         self.settle(instance, decided.proof.digest(), actions);
         self.delivered = instance;
@@ -394,7 +397,7 @@ impl Replica {
             is_synced: self.regencies.is_synced(),
             wants: self.regencies.wants(self.me),
             is_silent: self.is_silent(),
-            accept_time: self.patience.accept_time(),
+            accept_time: self.leader_timeout.accept_time(),
             stable: self.checkpoints.stable_instance(),
         }
     }

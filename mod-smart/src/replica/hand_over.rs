@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
-use super::patience::StopReason;
+use super::leader_timeout::StopReason;
 use crate::id::{Regency, ReplicaId, Time};
 use crate::surface::Action;
 

@@ -302,7 +302,7 @@ impl Replica {
         if instance.accept_once(epoch, digest) {
             actions.push(Action::Persist(Record::Certified(certificate)));
             cast(Vote { kind: VoteKind::Accept, instance: id, epoch, digest }, actions);
-            self.patience.certified(now, id);
+            self.leader_timeout.certified(now, id);
         }
     }
 }

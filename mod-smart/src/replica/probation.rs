@@ -22,7 +22,7 @@
 
 use std::collections::BTreeMap;
 
-use super::patience::StopReason;
+use super::leader_timeout::StopReason;
 use super::{Replica, send};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::instance::Instance;
@@ -300,7 +300,7 @@ impl Replica {
         self.probation.silent = None;
         self.promises.end();
         actions.push(Action::Persist(Record::Readmitted));
-        self.patience.restart(now);
+        self.leader_timeout.restart(now);
         if !self.regencies.is_synced() {
             self.report_standing(actions);
         }

@@ -132,7 +132,7 @@ impl Replica {
     /// Whether this non-voting replica has refetched the requests that it may have acknowledged. The first call starts
     /// the refetching.
     pub(super) fn holds_what_it_promised(&mut self, now: Time, is_founding: bool, actions: &mut Vec<Action>) -> bool {
-        let patience = if is_founding { self.limits.founding_patience } else { self.limits.request_timeout_max };
+        let timeout = if is_founding { self.limits.founding_patience } else { self.limits.request_timeout_max };
         let is_done = match &self.promises.progress {
             Progress::NotBegun => {
                 let (offers, lacking) = (BTreeMap::new(), BTreeMap::new());
@@ -142,7 +142,7 @@ impl Replica {
                 false
             }
             Progress::Regaining(regaining) => {
-                regaining.is_whole(self.view.n() - 1) || now >= regaining.since.after(patience)
+                regaining.is_whole(self.view.n() - 1) || now >= regaining.since.after(timeout)
             }
             Progress::Done => true,
         };

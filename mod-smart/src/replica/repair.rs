@@ -50,7 +50,7 @@ impl Replica {
         self.probe_when_due(now, actions);
         self.lapse_when_due(now, actions);
         self.leave_ungrounded(now, actions);
-        self.judge_leader(now, actions);
+        self.check_leader(now, actions);
     }
 
     /// Handles a peer's STATUS. If the regencies differ, the replica in the earlier one learns of the later. If the
@@ -61,7 +61,7 @@ impl Replica {
             return;
         }
         self.heard_of(now, sender, status.delivered);
-        self.patience.reported(sender, status.accept_time);
+        self.leader_timeout.reported(sender, status.accept_time);
         self.follow_regency(now, sender, status, actions);
         if !self.may_repair(now, sender) {
             return;

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::patience::StopReason;
+use super::leader_timeout::StopReason;
 use super::{Replica, report, send};
 use crate::certificate::{SignedVote, WriteCertificate};
 use crate::id::{Digest, InstanceId, Regency, ReplicaId, Time};
@@ -196,7 +196,7 @@ impl Replica {
         self.regencies.current = regency;
         let wanted = self.regencies.stops.entry(self.me).or_default();
         *wanted = regency.max(*wanted);
-        self.patience.entered(now);
+        self.leader_timeout.entered(now);
         self.pipeline.entered();
         let epoch = self.epoch();
         for instance in self.instances.values_mut() {

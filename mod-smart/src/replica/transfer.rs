@@ -69,14 +69,14 @@ impl Replica {
         if !is_asked || checkpoint.instance() <= self.delivered || self.is_installing() {
             return;
         }
-        let patience = self.limits.fetch_interval * CHUNK_PATIENCE;
+        let chunk_timeout = self.limits.fetch_interval * CHUNK_TIMEOUT_INTERVALS;
         match self.transfer.incoming.as_mut() {
             Some(running) if checkpoint.instance() == running.instance() => running.trust_again(sender),
             Some(running) if checkpoint.instance() < running.instance() => return,
             Some(running) if running.is_progressing(now) => {}
             _ => {
                 let earlier = self.transfer.incoming.take();
-                let mut incoming = Incoming::new(now, patience, checkpoint, manifest);
+                let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);
                 incoming.trust_again(sender);
                 incoming.reuse(earlier);
                 self.transfer.incoming = Some(incoming);
@@ -177,7 +177,7 @@ impl Replica {
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);
         self.checkpoints.install(checkpoint, manifest);
-        self.patience.progressed(now, instance);
+        self.leader_timeout.progressed(now, instance);
         self.catch_up_anew(now, actions);
         self.adopt_proofs();
         self.open_next(now, actions);
@@ -186,4 +186,4 @@ impl Replica {
 }
 
 /// The chunk timeout, in fetch intervals.
-const CHUNK_PATIENCE: u32 = 4;
+const CHUNK_TIMEOUT_INTERVALS: u32 = 4;

@@ -24,7 +24,7 @@ pub(super) struct Incoming {
     /// When to check for timeouts.
     due: Time,
     /// How long to wait for a chunk.
-    patience: Duration,
+    chunk_timeout: Duration,
 }
 
 /// A replica that may have the state.
@@ -48,7 +48,7 @@ pub(super) enum Checked {
 }
 
 impl Incoming {
-    pub(super) fn new(now: Time, patience: Duration, checkpoint: StableCheckpoint, manifest: Manifest) -> Self {
+    pub(super) fn new(now: Time, chunk_timeout: Duration, checkpoint: StableCheckpoint, manifest: Manifest) -> Self {
         let missing = (0..manifest.chunks() as u32).collect();
         Self {
             checkpoint,
@@ -58,8 +58,8 @@ impl Incoming {
             missing,
             helpers: BTreeMap::new(),
             progress: now,
-            due: now.after(patience),
-            patience,
+            due: now.after(chunk_timeout),
+            chunk_timeout,
         }
     }
 
@@ -74,7 +74,7 @@ impl Incoming {
     /// Whether a chunk arrived recently and a usable helper is left.
     pub(super) fn is_progressing(&self, now: Time) -> bool {
         let has_helper = self.helpers.values().any(|helper| !helper.is_useless);
-        has_helper && now < self.progress.after(self.patience * STALLED)
+        has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -144,13 +144,13 @@ impl Incoming {
             self.helpers.entry(helper).or_default().failures += 1;
         }
         self.give_up(|(_, until)| *until <= now);
-        self.due = now.after(self.patience);
+        self.due = now.after(self.chunk_timeout);
     }
 
     /// The next chunk requests. They go to the helpers with the fewest timeouts, a few to each.
     pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
-        let until = now.after(self.patience);
+        let until = now.after(self.chunk_timeout);
         while self.asked.len() < CHUNKS_ASKED_MAX
             && let Some(helper) = self.next_helper()
             && let Some(index) = self.missing.pop_first()

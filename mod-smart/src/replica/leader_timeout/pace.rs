@@ -22,7 +22,7 @@ pub(super) struct Pace {
 
 /// What was measured in a regency.
 #[derive(Debug, Default)]
-pub(super) struct Judged {
+pub(super) struct Measurement {
     pub(super) accept_time: Duration,
     /// Average over the last long window.
     pub(super) pace: Option<Duration>,
@@ -51,8 +51,8 @@ impl Pace {
 impl Replica {
     /// The time from a certificate to the delivery that the group agrees on.
     fn agreed_accept_time(&self) -> Duration {
-        let own = Duration::from_nanos(self.patience.accept_time);
-        let reports = self.patience.reports.iter().map(|(peer, time)| (Duration::from_nanos(*time), *peer));
+        let own = Duration::from_nanos(self.leader_timeout.accept_time);
+        let reports = self.leader_timeout.reports.iter().map(|(peer, time)| (Duration::from_nanos(*time), *peer));
         self.confirmed(reports.chain([(own, self.me)]), Voters::NONE).unwrap_or(own)
     }
 
@@ -63,7 +63,7 @@ impl Replica {
         if self.view.is_any_correct(leader) {
             return agreed;
         }
-        let others = self.judged_others().map(|(leader, judged)| (judged.accept_time, leader));
+        let others = self.measured_under_others().map(|(leader, measured)| (measured.accept_time, leader));
         agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNSHOWN_MAX))
     }
 
@@ -76,10 +76,13 @@ impl Replica {
     }
 
     /// The measurements from the last regency of each other leader, where there are any.
-    fn judged_others(&self) -> impl Iterator<Item = (ReplicaId, &Judged)> {
+    fn measured_under_others(&self) -> impl Iterator<Item = (ReplicaId, &Measurement)> {
         let current = self.regencies.current;
         let oldest = Regency(current.0.saturating_sub(self.view.n() as u64 - 1));
-        self.patience.judged.range(oldest..current).map(|(regency, judged)| (self.view.leader(*regency), judged))
+        self.leader_timeout
+            .measurements
+            .range(oldest..current)
+            .map(|(regency, measured)| (self.view.leader(*regency), measured))
     }
 
     /// Evaluates the windows that are complete.
@@ -88,21 +91,21 @@ impl Replica {
         let floor = self.limits.pace_floor.max(self.allowed());
         let coarse = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_INSTANCE).max(floor);
         let leads = self.leader() == self.me;
-        let patience = &mut self.patience;
-        let window = self.limits.pace_window << patience.doublings.min(PACE_DOUBLINGS_MAX);
+        let leader_timeout = &mut self.leader_timeout;
+        let window = self.limits.pace_window << leader_timeout.doublings.min(PACE_DOUBLINGS_MAX);
         let mut is_slow = false;
-        if let Some(average) = patience.pace.end(now, window) {
+        if let Some(average) = leader_timeout.pace.end(now, window) {
             is_slow = average > coarse && !leads;
-            patience.doublings = if is_slow { patience.doublings + 1 } else { 0 };
-            patience.judged.entry(regency).or_default().accept_time = agreed;
+            leader_timeout.doublings = if is_slow { leader_timeout.doublings + 1 } else { 0 };
+            leader_timeout.measurements.entry(regency).or_default().accept_time = agreed;
         }
-        if let Some(average) = patience.long_pace.end(now, self.limits.pace_window * WINDOWS_PER_LONG_WINDOW) {
+        if let Some(average) = leader_timeout.long_pace.end(now, self.limits.pace_window * WINDOWS_PER_LONG_WINDOW) {
             is_slow |= average > fine && !leads;
-            let judged = Judged { accept_time: agreed, pace: Some(average) };
-            patience.judged.insert(regency, judged);
+            let measured = Measurement { accept_time: agreed, pace: Some(average) };
+            leader_timeout.measurements.insert(regency, measured);
         }
-        while patience.judged.len() > self.view.n() {
-            patience.judged.pop_first();
+        while leader_timeout.measurements.len() > self.view.n() {
+            leader_timeout.measurements.pop_first();
         }
         is_slow
     }
@@ -118,7 +121,8 @@ impl Replica {
         let fair = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_FAIR_INSTANCE);
         let floor = self.limits.pace_floor.saturating_mul(2).max(self.allowed());
         let had_all_turns = self.regencies.current.0 + 1 >= self.view.n() as u64;
-        let best = self.judged_others().filter_map(|(_, judged)| judged.pace).min().filter(|_| had_all_turns);
+        let best =
+            self.measured_under_others().filter_map(|(_, measured)| measured.pace).min().filter(|_| had_all_turns);
         fair.max(floor).max(best.map_or(Duration::ZERO, |best| best / 3 * 4))
     }
 }

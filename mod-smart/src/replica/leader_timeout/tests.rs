@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::pace::Judged;
+use super::pace::Measurement;
 use crate::id::{GroupId, InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::quorum::View;
@@ -20,23 +20,23 @@ fn replica(regency: u64, accept_time: Duration) -> Replica {
     let mut replica = Replica::new(ReplicaId(1), view, Limits::default());
     let accept_time = accept_time.as_nanos() as u64;
     replica.regencies.current = Regency(regency);
-    replica.patience.accept_time = accept_time;
+    replica.leader_timeout.accept_time = accept_time;
     for (peer, reported) in [(0, u64::MAX), (2, accept_time), (3, 1)] {
-        replica.patience.reported(ReplicaId(peer), reported);
+        replica.leader_timeout.reported(ReplicaId(peer), reported);
     }
     replica
 }
 
-fn judge(replica: &mut Replica, regency: u64, accept_time: Duration, pace: Duration) {
-    replica.patience.judged.insert(Regency(regency), Judged { accept_time, pace: Some(pace) });
+fn measure(replica: &mut Replica, regency: u64, accept_time: Duration, pace: Duration) {
+    replica.leader_timeout.measurements.insert(Regency(regency), Measurement { accept_time, pace: Some(pace) });
 }
 
 /// The number of instances of this duration after which the leader counts as slow.
 fn instances_until_slow(replica: &mut Replica, each: Duration) -> Option<u64> {
     (1..=400).find(|instance| {
         let now = Time(0).after(each * *instance as u32);
-        replica.patience.voted(now, InstanceId(*instance), Time(0));
-        replica.patience.progressed(now, InstanceId(*instance));
+        replica.leader_timeout.voted(now, InstanceId(*instance), Time(0));
+        replica.leader_timeout.progressed(now, InstanceId(*instance));
         replica.is_leader_slow(now)
     })
 }
@@ -52,7 +52,7 @@ fn a_leader_cannot_raise_its_own_limits_far() {
 #[test]
 fn what_was_measured_under_others_raises_the_limits() {
     let mut shown = replica(3, millis(5_000));
-    judge(&mut shown, 2, millis(200), millis(600));
+    measure(&mut shown, 2, millis(200), millis(600));
     assert_eq!(shown.timeout(), millis(3_200));
     assert_eq!(instances_until_slow(&mut shown, millis(790)), None);
 }
@@ -60,7 +60,7 @@ fn what_was_measured_under_others_raises_the_limits() {
 #[test]
 fn what_was_measured_in_an_earlier_turn_of_the_same_leader_counts_no_more() {
     let mut returned = replica(4, millis(5_000));
-    judge(&mut returned, 0, millis(5_000), millis(5_000));
+    measure(&mut returned, 0, millis(5_000), millis(5_000));
     assert_eq!(returned.timeout(), millis(800));
 }
 
@@ -76,7 +76,7 @@ fn a_group_in_which_everybody_had_a_turn_keeps_the_best_leader() {
     let tried = || {
         let mut tried = replica(3, millis(40));
         for (regency, pace) in [(0, 200), (1, 220), (2, 180)] {
-            judge(&mut tried, regency, millis(40), millis(pace));
+            measure(&mut tried, regency, millis(40), millis(pace));
         }
         tried
     };

@@ -20,7 +20,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pace::{Judged, Pace};
+use pace::{Measurement, Pace};
 
 use super::Replica;
 use crate::id::{Digest, InstanceId, Regency, ReplicaId, RequestId, Time};
@@ -63,7 +63,7 @@ impl std::fmt::Display for StopReason {
 
 /// The timers and averages of the three checks.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct LeaderTimeout {
     /// When something was last delivered, or the regency was entered.
     progress: Time,
     is_started: bool,
@@ -83,10 +83,10 @@ pub(crate) struct Patience {
     /// The pace window doubles after each leader that was stopped as slow, until a leader meets the limit.
     doublings: u32,
     /// The measurements of recent regencies: at most one for each replica, from the last regency that it led.
-    judged: BTreeMap<Regency, Judged>,
+    measurements: BTreeMap<Regency, Measurement>,
 }
 
-impl Patience {
+impl LeaderTimeout {
     /// A regency was entered: its leader gets a full timeout.
     pub(crate) fn entered(&mut self, now: Time) {
         self.progress = now;
@@ -142,11 +142,11 @@ impl Patience {
 impl Replica {
     /// Starts all timers at the first event, because the times in a recovered state are unrelated to the host's clock.
     pub(super) fn start_clocks(&mut self, now: Time) {
-        if !self.patience.is_started {
+        if !self.leader_timeout.is_started {
             self.regencies.start_clock(now);
-            self.patience.is_started = true;
-            self.patience.progress = now;
-            (self.patience.pace.since, self.patience.long_pace.since) = (now, now);
+            self.leader_timeout.is_started = true;
+            self.leader_timeout.progress = now;
+            (self.leader_timeout.pace.since, self.leader_timeout.long_pace.since) = (now, now);
         }
     }
 
@@ -156,34 +156,34 @@ impl Replica {
         let measured = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_TIMEOUT);
         let floor = floor.max(self.limits.decision_time);
         let base = measured.clamp(floor, cap.max(floor));
-        base.saturating_mul(1 << self.patience.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
+        base.saturating_mul(1 << self.leader_timeout.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
     }
 
     /// Since when this replica has been waiting for the leader, if it is.
     fn owed_since(&self) -> Option<Time> {
         if !self.regencies.is_synced() {
-            return Some(self.patience.progress);
+            return Some(self.leader_timeout.progress);
         }
-        self.pending.oldest().map(|since| since.max(self.patience.progress))
+        self.pending.oldest().map(|since| since.max(self.leader_timeout.progress))
     }
 
-    pub(super) fn patience_deadline(&self) -> Option<Time> {
+    pub(super) fn leader_timeout_deadline(&self) -> Option<Time> {
         let since = self.owed_since()?;
         let has_stopped = self.regencies.wants(self.me) > self.regencies.current;
         // A lagging replica needs no timer: the messages that end its lag resume the checks.
-        if has_stopped || self.is_silent() || (self.patience.has_offered && self.is_known_to_lag()) {
+        if has_stopped || self.is_silent() || (self.leader_timeout.has_offered && self.is_known_to_lag()) {
             return None;
         }
-        let timeouts = if self.patience.has_offered { 2 } else { 1 };
+        let timeouts = if self.leader_timeout.has_offered { 2 } else { 1 };
         Some(since.after(self.timeout() * timeouts))
     }
 
     /// Runs the three checks.
-    pub(super) fn judge_leader(&mut self, now: Time, actions: &mut Vec<Action>) {
+    pub(super) fn check_leader(&mut self, now: Time, actions: &mut Vec<Action>) {
         let timeout = self.timeout();
         if let Some(since) = self.owed_since() {
-            if now >= since.after(timeout) && !self.patience.has_offered {
-                self.patience.has_offered = true;
+            if now >= since.after(timeout) && !self.leader_timeout.has_offered {
+                self.leader_timeout.has_offered = true;
                 self.offer(self.pending.eldest(BATCH_REQUESTS_MAX), actions);
             }
             if now >= since.after(timeout * 2) && !self.is_known_to_lag() {
