@@ -5,7 +5,7 @@
 //! and one file for each sub-protocol: ordering, leader timeout, synchronization, retransmission, hand-over, catch-up,
 //! checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
-mod behind;
+mod catch_up;
 mod checkpoints;
 mod hand_over;
 pub(crate) mod history;
@@ -50,8 +50,8 @@ pub struct Replica {
     pub(crate) pending: Pending,
     pub(crate) ahead: tentative::Ahead,
     pub(crate) sessions: Sessions,
-    pub(crate) peers: BTreeMap<ReplicaId, behind::Standing>,
-    pub(crate) catching_up: behind::CatchingUp,
+    pub(crate) peers: BTreeMap<ReplicaId, catch_up::PeerState>,
+    pub(crate) catch_up: catch_up::CatchUp,
     pub(crate) fetching: repair::Fetching,
     pub(crate) leader_timeout: leader_timeout::LeaderTimeout,
     pub(crate) pipeline: pipeline::Pipeline,
@@ -91,7 +91,7 @@ impl Replica {
             instances: Instances::new(),
             ahead: tentative::Ahead::default(),
             peers: BTreeMap::new(),
-            catching_up: behind::CatchingUp::default(),
+            catch_up: catch_up::CatchUp::default(),
             fetching: repair::Fetching::default(),
             leader_timeout: leader_timeout::LeaderTimeout::default(),
             pipeline: pipeline::Pipeline::default(),
@@ -149,14 +149,14 @@ impl Replica {
     #[must_use]
     pub fn deadline(&self) -> Time {
         let fetch = self.fetching.deadline();
-        let behind = self.catching_up.deadline();
+        let catch_up = self.catch_up.deadline();
         let others = [
             self.pipeline_deadline(),
             self.leader_timeout_deadline(),
             self.transfer.deadline(),
             self.probation.deadline(),
         ];
-        [fetch, behind, self.lapse_deadline(), self.ended_deadline()]
+        [fetch, catch_up, self.lapse_deadline(), self.ended_deadline()]
             .into_iter()
             .chain(others)
             .flatten()
@@ -332,7 +332,7 @@ impl Replica {
             }
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
-            self.catching_up.advanced();
+            self.catch_up.advanced();
             self.adopt_proofs();
             self.open_next(now, actions);
         }

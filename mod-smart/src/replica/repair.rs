@@ -60,7 +60,7 @@ impl Replica {
         if sender == self.me {
             return;
         }
-        self.heard_of(now, sender, status.delivered);
+        self.note_peer_progress(now, sender, status.delivered);
         self.leader_timeout.reported(sender, status.accept_time);
         self.follow_regency(now, sender, status, actions);
         if !self.may_repair(now, sender) {

@@ -317,7 +317,7 @@ impl Replica {
             actions.push(Action::Send(announce_to, Message::Sync(sync.clone())));
         }
         for collect in &sync.collects {
-            self.heard_of(now, collect.sender, collect.data.delivered_through());
+            self.note_peer_progress(now, collect.sender, collect.data.delivered_through());
         }
         self.regencies.sync = Some(sync);
         self.adopt_proofs();

@@ -65,7 +65,7 @@ impl Replica {
         let running = self.transfer.incoming.as_mut();
         // A helper that announces a newer state no longer has the requested one.
         let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.is_gone(sender));
-        let is_asked = has_gone || self.catching_up.has_asked(sender);
+        let is_asked = has_gone || self.catch_up.has_asked(sender);
         if !is_asked || checkpoint.instance() <= self.delivered || self.is_installing() {
             return;
         }

@@ -11,7 +11,7 @@ use crate::surface::Action;
 
 /// A peer's last reported progress, with the rate limits on what it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct PeerState {
     pub(crate) delivered: InstanceId,
     served: Option<(InstanceId, Time)>,
     /// Replies to its probes.
@@ -26,13 +26,13 @@ pub(crate) struct Standing {
 
 /// The state of the current catch-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CatchingUp {
+pub(crate) struct CatchUp {
     /// When to ask the next peer.
     due: Option<Time>,
     asked: Option<ReplicaId>,
 }
 
-impl CatchingUp {
+impl CatchUp {
     pub(crate) const fn deadline(&self) -> Option<Time> {
         self.due
     }
@@ -54,39 +54,39 @@ impl CatchingUp {
 impl Replica {
     /// Records the last delivery that a peer reports. A brief lag is normal, so catch-up starts only after a fetch
     /// interval.
-    pub(super) fn heard_of(&mut self, now: Time, peer: ReplicaId, delivered: InstanceId) {
+    pub(super) fn note_peer_progress(&mut self, now: Time, peer: ReplicaId, delivered: InstanceId) {
         self.peers.entry(peer).or_default().delivered = delivered;
-        if delivered > self.delivered && self.catching_up.due.is_none() {
-            self.catching_up.due = Some(now.after(self.limits.fetch_interval));
+        if delivered > self.delivered && self.catch_up.due.is_none() {
+            self.catch_up.due = Some(now.after(self.limits.fetch_interval));
         }
     }
 
     /// A peer sent a message about an instance far ahead, so it has delivered everything before that instance's window.
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
-        self.heard_of(now, peer, delivered);
-        if self.catching_up.asked.is_none() {
+        self.note_peer_progress(now, peer, delivered);
+        if self.catch_up.asked.is_none() {
             self.ask_for_decisions(now, peer, actions);
         }
     }
 
     pub(super) fn catch_up_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
-        if self.catching_up.due.is_none_or(|due| now < due) {
+        if self.catch_up.due.is_none_or(|due| now < due) {
             return;
         }
         if self.transfer.is_progressing(now) {
-            self.catching_up.due = Some(now.after(self.limits.fetch_interval));
+            self.catch_up.due = Some(now.after(self.limits.fetch_interval));
             return;
         }
         match self.next_source() {
             Some(peer) => self.ask_for_decisions(now, peer, actions),
-            None => self.catching_up = CatchingUp::default(),
+            None => self.catch_up = CatchUp::default(),
         }
     }
 
     /// Restarts the catch-up after a state transfer, with a peer that is still ahead.
     pub(super) fn catch_up_anew(&mut self, now: Time, actions: &mut Vec<Action>) {
-        self.catching_up = CatchingUp::default();
+        self.catch_up = CatchUp::default();
         if let Some(peer) = self.next_source() {
             self.ask_for_decisions(now, peer, actions);
         }
@@ -147,7 +147,7 @@ impl Replica {
         if self.delivered == before {
             return;
         }
-        self.catching_up = CatchingUp::default();
+        self.catch_up = CatchUp::default();
         self.open_next(now, actions);
         self.deliver_ready(now, actions);
         if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
@@ -167,15 +167,15 @@ impl Replica {
     }
 
     fn ask_for_decisions(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
-        self.catching_up.asked = Some(peer);
-        self.catching_up.due = Some(now.after(self.limits.fetch_interval));
+        self.catch_up.asked = Some(peer);
+        self.catch_up.due = Some(now.after(self.limits.fetch_interval));
         send(peer, Message::FetchDecisions(self.delivered.next()), actions);
     }
 
     /// The next peer that reports being ahead, round-robin after the one asked last.
     fn next_source(&self) -> Option<ReplicaId> {
         let ahead = || self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered).map(|(id, _)| *id);
-        let after = ahead().find(|id| self.catching_up.asked.is_some_and(|asked| *id > asked));
+        let after = ahead().find(|id| self.catch_up.asked.is_some_and(|asked| *id > asked));
         after.or_else(|| ahead().next())
     }
 }
