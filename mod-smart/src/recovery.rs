@@ -18,7 +18,7 @@ use crate::pending::Entrance;
 use crate::quorum::View;
 use crate::record::{Decided, Record, Silence};
 use crate::replica::Replica;
-use crate::replica::probation::Probation;
+use crate::replica::readmission::Readmission;
 use crate::replica::synchronization::{Asked, Regencies};
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -198,7 +198,7 @@ impl Recovered {
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();
-        replica.probation = Probation::recover(self.silence, self.has_past, replica.me, &self.answered);
+        replica.readmission = Readmission::recover(self.silence, self.has_past, replica.me, &self.answered);
         replica.checkpoints.begin_log(self.log.start(replica.delivered));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
         let (first, epoch) = (replica.delivered, replica.epoch());

@@ -12,8 +12,8 @@ pub(crate) mod history;
 mod leader_timeout;
 mod ordering;
 mod pipeline;
-pub(crate) mod probation;
 mod promises;
+pub(crate) mod readmission;
 mod repair;
 pub(crate) mod synchronization;
 mod tentative;
@@ -57,7 +57,7 @@ pub struct Replica {
     pub(crate) pipeline: pipeline::Pipeline,
     pub(crate) checkpoints: checkpoints::Checkpoints,
     pub(crate) transfer: transfer::Transfer,
-    pub(crate) probation: probation::Probation,
+    pub(crate) readmission: readmission::Readmission,
     promises: promises::Promises,
     pub(crate) hand_overs: hand_over::HandOvers,
     pub(crate) status_due: Time,
@@ -97,7 +97,7 @@ impl Replica {
             pipeline: pipeline::Pipeline::default(),
             checkpoints: checkpoints::Checkpoints::default(),
             transfer: transfer::Transfer::default(),
-            probation: probation::Probation::default(),
+            readmission: readmission::Readmission::default(),
             promises: promises::Promises::default(),
             hand_overs: hand_over::HandOvers::default(),
             status_due: Time(0),
@@ -154,7 +154,7 @@ impl Replica {
             self.pipeline_deadline(),
             self.leader_timeout_deadline(),
             self.transfer.deadline(),
-            self.probation.deadline(),
+            self.readmission.deadline(),
         ];
         [fetch, catch_up, self.lapse_deadline(), self.ended_deadline()]
             .into_iter()
@@ -246,7 +246,7 @@ impl Replica {
 
     fn on_message(&mut self, now: Time, message: Sealed<Message>, actions: &mut Vec<Action>) {
         let sender = message.sender();
-        self.probation.hear(sender, message.value());
+        self.readmission.hear(sender, message.value());
         match message.into_value() {
             Message::Propose(propose) => self.on_propose(now, sender, propose, actions),
             Message::Vote(vote) => self.on_vote(now, vote, actions),

@@ -212,7 +212,7 @@ impl Replica {
     pub(crate) fn mark(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         self.checkpoints.mark(instance);
         let mut records = vec![Record::Mark(instance)];
-        records.extend(self.probation.record());
+        records.extend(self.readmission.record());
         let (asked, wanted) = (self.regencies.highest_asked(), self.regencies.wants(self.me));
         records.extend((asked > Regency(0)).then_some(Record::Stopped(asked)));
         records.extend((wanted < asked).then_some(Record::Stopped(wanted)));

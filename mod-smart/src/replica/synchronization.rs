@@ -176,7 +176,7 @@ impl Replica {
     pub(super) fn lapse_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         if self.lapse_deadline().is_some_and(|due| now >= due) {
             self.regencies.stops.insert(self.me, self.regencies.current);
-            self.probation.take_back_grants(self.regencies.asking_since);
+            self.readmission.take_back_grants(self.regencies.asking_since);
             actions.push(Action::Persist(Record::Stopped(self.regencies.current)));
             actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
         }

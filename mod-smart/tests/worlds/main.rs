@@ -6,7 +6,7 @@ mod crash_only;
 mod founding;
 mod hand_over;
 mod normal_phase;
-mod probation;
+mod readmission;
 mod regency_change;
 mod return_under_load;
 mod tentative;

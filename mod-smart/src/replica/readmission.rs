@@ -33,7 +33,7 @@ use crate::surface::{Action, Recipients};
 
 /// The readmission state of this replica, and its part in the readmission of others.
 #[derive(Debug, Default)]
-pub(crate) struct Probation {
+pub(crate) struct Readmission {
     /// `None` while this replica may vote.
     silent: Option<Silent>,
     /// When it last asked for a regency on behalf of another replica.
@@ -71,7 +71,7 @@ struct Answered {
     wants: Regency,
 }
 
-impl Probation {
+impl Readmission {
     /// Restores the state from the journal.
     pub(crate) fn recover(
         silence: Option<Silence>,
@@ -82,11 +82,11 @@ impl Probation {
         let silent =
             silence.map(|silence| Silent { silence, known: silence.until, answers: BTreeMap::new(), due: Time(0) });
         let remembers = answered.iter().any(|(replica, _)| *replica == me);
-        let mut probation = Self { spoke_before: has_past && silent.is_none() && !remembers, ..Self::default() };
+        let mut readmission = Self { spoke_before: has_past && silent.is_none() && !remembers, ..Self::default() };
         for (replica, nonce) in answered {
-            probation.answer(*replica, *nonce);
+            readmission.answer(*replica, *nonce);
         }
-        Self { silent, has_past, ..probation }
+        Self { silent, has_past, ..readmission }
     }
 
     /// Records a sender whose message shows that it is voting.
@@ -178,7 +178,7 @@ impl Replica {
     /// nothing. It sends STOP only for its own readmission.
     #[must_use]
     pub const fn is_silent(&self) -> bool {
-        self.probation.silent.is_some()
+        self.readmission.silent.is_some()
     }
 
     /// Reports this replica's progress to a replica that lost its disk.
@@ -189,17 +189,17 @@ impl Replica {
         }
         // The sender has forgotten its STOP, so the STOP no longer counts.
         self.regencies.forget_stop(sender);
-        let is_new = self.probation.answer(sender, nonce);
+        let is_new = self.readmission.answer(sender, nonce);
         // After the first delivery no reply depends on this record.
         if is_new && !self.view.has_writes() && self.delivered.0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
-        let is_reborn = self.probation.is_reborn(sender);
+        let is_reborn = self.readmission.is_reborn(sender);
         let reply = ProbeReply {
             nonce,
             // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
             is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
-            is_stranger: !self.probation.has_past && !is_reborn && !self.probation.heard.contains(sender),
+            is_stranger: !self.readmission.has_past && !is_reborn && !self.readmission.heard.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
@@ -221,7 +221,7 @@ impl Replica {
 
     pub(super) fn on_probe_reply(&mut self, sender: ReplicaId, reply: &ProbeReply, actions: &mut Vec<Action>) {
         let (me, open_max) = (self.me, self.limits.instances_open_max);
-        let Some(silent) = self.probation.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce) else {
+        let Some(silent) = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce) else {
             return;
         };
         let answered = Answered {
@@ -242,7 +242,7 @@ impl Replica {
 
     /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
     pub(super) fn probe(&self, peer: ReplicaId, actions: &mut Vec<Action>) {
-        let asking = self.probation.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
+        let asking = self.readmission.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
         if let Some(silent) = asking {
             send(peer, Message::Probe(silent.silence.nonce), actions);
         }
@@ -250,14 +250,14 @@ impl Replica {
 
     /// Probes all peers again, because each reply comes with an offer of the peer's pending requests.
     pub(super) fn probe_again(&self, actions: &mut Vec<Action>) {
-        if let Some(silent) = &self.probation.silent {
+        if let Some(silent) = &self.readmission.silent {
             actions.push(Action::Send(Recipients::Others, Message::Probe(silent.silence.nonce)));
         }
     }
 
     pub(super) fn probe_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         let others = self.view.replicas().filter(|replica| *replica != self.me);
-        let Some(silent) = self.probation.silent.as_mut().filter(|silent| now >= silent.due) else { return };
+        let Some(silent) = self.readmission.silent.as_mut().filter(|silent| now >= silent.due) else { return };
         silent.due = now.after(self.limits.status_interval);
         let is_awaited = |replica: &ReplicaId| !silent.answers.contains_key(replica) || self.promises.awaits(*replica);
         for replica in others.filter(is_awaited) {
@@ -268,7 +268,7 @@ impl Replica {
 
     /// Readmits this replica once all conditions hold. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
-        let Some(silent) = &self.probation.silent else { return };
+        let Some(silent) = &self.readmission.silent else { return };
         if silent.is_newcomer(&self.view) {
             return self.end_silence(now, actions);
         }
@@ -282,7 +282,7 @@ impl Replica {
         }
         if self.regencies.current > until.regency {
             // It does not know which messages it received before the disk loss.
-            self.probation.has_past |= until.delivered.0 > 0;
+            self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
         let wish = until.regency.next();
@@ -297,7 +297,7 @@ impl Replica {
 
     /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
     fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
-        self.probation.silent = None;
+        self.readmission.silent = None;
         self.promises.end();
         actions.push(Action::Persist(Record::Readmitted));
         self.leader_timeout.restart(now);
@@ -317,11 +317,11 @@ impl Replica {
             return;
         }
         let interval = self.limits.readmission_interval;
-        let is_granted = self.probation.granted.get(&sender).is_some_and(|at| now < at.after(interval));
+        let is_granted = self.readmission.granted.get(&sender).is_some_and(|at| now < at.after(interval));
         if is_granted || self.regencies.wants(self.me) > current {
             return;
         }
-        self.probation.granted.insert(sender, now);
+        self.readmission.granted.insert(sender, now);
         self.regencies.reason = Some(StopReason::Readmission);
         self.want(now, status.wants.min(self.farthest_regency()), actions);
         self.follow_stops(now, actions);
