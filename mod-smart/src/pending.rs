@@ -14,7 +14,7 @@ use crate::limits::Limits;
 use crate::ordered_bodies::OrderedBodies;
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{Sessions, Standing};
+use crate::sessions::{RequestState, Sessions};
 use crate::surface::Answer;
 
 /// The requests that wait to be ordered.
@@ -112,16 +112,16 @@ impl Pending {
         limits: &Limits,
     ) -> Result<bool, Answer> {
         let id = request.value().id;
-        match sessions.standing(id) {
-            Standing::Fresh if sessions.reaches(id) => {}
-            Standing::Fresh if entrance != Entrance::Asked => return self.keep_unreached(request, limits),
-            Standing::Fresh => return Err(Answer::Stale),
-            Standing::Ordered | Standing::Ended if entrance != Entrance::Asked => {
+        match sessions.state_of(id) {
+            RequestState::Fresh if sessions.reaches(id) => {}
+            RequestState::Fresh if entrance != Entrance::Asked => return self.keep_unreached(request, limits),
+            RequestState::Fresh => return Err(Answer::Stale),
+            RequestState::Ordered | RequestState::Ended if entrance != Entrance::Asked => {
                 return Ok(self.ordered.keep(request.clone()));
             }
-            Standing::Ordered => return Ok(false),
-            Standing::Beyond => return Err(Answer::Window),
-            Standing::Ended => return Err(Answer::Stale),
+            RequestState::Ordered => return Ok(false),
+            RequestState::Beyond => return Err(Answer::Window),
+            RequestState::Ended => return Err(Answer::Stale),
         }
         let digest = request.digest();
         if self.bodies.contains_key(&digest) {
@@ -291,7 +291,7 @@ impl Pending {
                 let id = RequestId { client: *client, session, sequence };
                 let taken = digests.iter().any(|digest| proposed.contains(digest));
                 let Some(&digest) = digests.first() else { continue };
-                if taken || sessions.standing(id) != Standing::Fresh {
+                if taken || sessions.state_of(id) != RequestState::Fresh {
                     continue;
                 }
                 let size = self.bodies.get(&digest).map_or(0, |waiting| waiting.request.bytes().len());
@@ -358,13 +358,13 @@ impl Pending {
         let (mut gone, mut orphans) = (Vec::new(), Vec::new());
         for (digest, Waiting { request, .. }) in &self.bodies {
             let id = request.value().id;
-            match sessions.standing(id) {
-                Standing::Ended => {
+            match sessions.state_of(id) {
+                RequestState::Ended => {
                     orphans.extend(self.is_promised(*digest).then(|| request.clone()));
                     gone.push(id);
                 }
-                Standing::Ordered => gone.push(id),
-                Standing::Fresh | Standing::Beyond => {}
+                RequestState::Ordered => gone.push(id),
+                RequestState::Fresh | RequestState::Beyond => {}
             }
         }
         for id in gone {

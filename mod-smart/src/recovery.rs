@@ -22,7 +22,7 @@ use crate::replica::readmission::Readmission;
 use crate::replica::synchronization::{Asked, Regencies};
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{Sessions, Standing};
+use crate::sessions::{RequestState, Sessions};
 use crate::surface::{Action, Recipients, Statement};
 use crate::synchronization::Sync;
 
@@ -146,13 +146,13 @@ impl Recovered {
                 debug_assert_ne!(admitted, Err(crate::surface::Answer::Overloaded));
                 self.replica.pending.renew(request.digest());
                 let id = request.value().id;
-                match sessions.standing(id) {
-                    Standing::Ended => {
+                match sessions.state_of(id) {
+                    RequestState::Ended => {
                         self.replica.pending.adopt_orphans([request.clone()]);
                         self.ended.insert(request.digest(), request);
                     }
                     // This replica resubmitted the orphan, and it was ordered.
-                    Standing::Ordered if id.client == Client::Replica(self.replica.me) => {
+                    RequestState::Ordered if id.client == Client::Replica(self.replica.me) => {
                         self.replica.pending.keep_promise(&request);
                     }
                     _ => {}
@@ -228,7 +228,7 @@ impl Recovered {
             }
         }
         if !replica.regencies.is_synced() {
-            replica.report_standing(actions);
+            replica.send_stop_data(actions);
         }
         replica.adopt_proofs();
         if let Some(instance) = self.unmarked {

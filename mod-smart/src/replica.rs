@@ -31,7 +31,7 @@ use crate::record::{Decided, Record};
 pub use crate::recovery::{Recovered, RecoveryError, Restored};
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{Sessions, Standing};
+use crate::sessions::{RequestState, Sessions};
 use crate::surface::{Action, Answer, Decision, Event, Misbehaviour, MisbehaviourKind, Recipients};
 pub use leader_timeout::StopReason;
 
@@ -279,7 +279,7 @@ impl Replica {
             Ok(is_new) => {
                 self.promises.regain(digest);
                 // A body may be kept because a batch names it, although it will never be ordered for its client.
-                let is_open = self.sessions.standing(id) != Standing::Ended && self.sessions.reaches(id);
+                let is_open = self.sessions.state_of(id) != RequestState::Ended && self.sessions.reaches(id);
                 let has_room = !is_open || self.pending.promise(digest, &self.limits);
                 if is_new {
                     actions.push(Action::Persist(Record::Body(request.clone())));
@@ -361,7 +361,7 @@ impl Replica {
             if self.sessions.order(id, instance) {
                 self.pending.keep_promise(&request);
                 requests.push(request);
-            } else if is_promised && self.sessions.standing(id) == Standing::Ended {
+            } else if is_promised && self.sessions.state_of(id) == RequestState::Ended {
                 // An earlier request of the batch ended its session.
                 self.pending.adopt_orphans([request]);
             }
@@ -436,7 +436,7 @@ impl Replica {
 
     pub(crate) fn is_fresh(&self, request: &Sealed<Request>) -> bool {
         let id = request.value().id;
-        self.sessions.standing(id) == Standing::Fresh && self.sessions.reaches(id)
+        self.sessions.state_of(id) == RequestState::Fresh && self.sessions.reaches(id)
     }
 }
 

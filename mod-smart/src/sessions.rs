@@ -13,6 +13,9 @@ use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};
 
+#[allow(deprecated)]
+pub use crate::deprecated::Standing;
+
 /// The windows of all clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sessions {
@@ -41,7 +44,7 @@ struct Window {
 
 /// The state of a request id in its client's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum RequestState {
     /// Not yet ordered, inside its window.
     Fresh,
     /// A body was ordered under this id.
@@ -61,17 +64,17 @@ impl Sessions {
 
     /// Whether a request with this id can be ordered, and if not, why.
     #[must_use]
-    pub fn standing(&self, id: RequestId) -> Standing {
+    pub fn state_of(&self, id: RequestId) -> RequestState {
         if id.sequence.0 == 0 {
-            return Standing::Ended;
+            return RequestState::Ended;
         }
         let Some(client) = self.clients.get(&id.client) else {
-            return if id.session <= self.floor { Standing::Ended } else { self.inside(Sequence(1), id.sequence) };
+            return if id.session <= self.floor { RequestState::Ended } else { self.inside(Sequence(1), id.sequence) };
         };
         match client.open.get(&id.session) {
-            Some(window) if id.sequence < window.low || window.above.contains(&id.sequence) => Standing::Ordered,
+            Some(window) if id.sequence < window.low || window.above.contains(&id.sequence) => RequestState::Ordered,
             Some(window) => self.inside(window.low, id.sequence),
-            None if id.session <= client.ended => Standing::Ended,
+            None if id.session <= client.ended => RequestState::Ended,
             None => self.inside(Sequence(1), id.sequence),
         }
     }
@@ -87,7 +90,7 @@ impl Sessions {
     /// Whether ordering this request evicts a session or a client.
     #[must_use]
     pub fn ends_another(&self, id: RequestId) -> bool {
-        if self.standing(id) != Standing::Fresh {
+        if self.state_of(id) != RequestState::Fresh {
             return false;
         }
         match self.clients.get(&id.client) {
@@ -108,7 +111,7 @@ impl Sessions {
     /// Marks a request as ordered by this instance. Returns whether it was fresh; if not, nothing changes and the
     /// request must be skipped.
     pub fn order(&mut self, id: RequestId, instance: InstanceId) -> bool {
-        if self.standing(id) != Standing::Fresh {
+        if self.state_of(id) != RequestState::Fresh {
             return false;
         }
         self.make_room(id.client);
@@ -131,8 +134,8 @@ impl Sessions {
         true
     }
 
-    const fn inside(&self, low: Sequence, sequence: Sequence) -> Standing {
-        if sequence.0 - low.0 < self.width { Standing::Fresh } else { Standing::Beyond }
+    const fn inside(&self, low: Sequence, sequence: Sequence) -> RequestState {
+        if sequence.0 - low.0 < self.width { RequestState::Fresh } else { RequestState::Beyond }
     }
 
     fn make_room(&mut self, newcomer: Client) {
@@ -233,11 +236,11 @@ mod tests {
         let mut sessions = Sessions::new(4);
         assert!(sessions.order(id(1, 2), InstanceId(1)));
         assert!(sessions.order(id(1, 4), InstanceId(1)));
-        assert_eq!(sessions.standing(id(1, 5)), Standing::Beyond, "1 is still unordered");
-        assert_eq!(sessions.standing(id(1, 1)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 5)), RequestState::Beyond, "1 is still unordered");
+        assert_eq!(sessions.state_of(id(1, 1)), RequestState::Fresh);
         assert!(sessions.order(id(1, 1), InstanceId(2)));
-        assert_eq!(sessions.standing(id(1, 2)), Standing::Ordered);
-        assert_eq!(sessions.standing(id(1, 6)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 2)), RequestState::Ordered);
+        assert_eq!(sessions.state_of(id(1, 6)), RequestState::Fresh);
         assert!(!sessions.order(id(1, 4), InstanceId(3)), "once only");
     }
 
@@ -247,8 +250,8 @@ mod tests {
         for session in 1..=SESSIONS_MAX as u64 + 1 {
             assert!(sessions.order(id(session, 1), InstanceId(session)));
         }
-        assert_eq!(sessions.standing(id(1, 2)), Standing::Ended);
-        assert_eq!(sessions.standing(id(2, 2)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 2)), RequestState::Ended);
+        assert_eq!(sessions.state_of(id(2, 2)), RequestState::Fresh);
     }
 
     #[test]
@@ -258,8 +261,8 @@ mod tests {
         for n in 0..=CLIENTS_MAX as u16 {
             assert!(sessions.order(client(n), InstanceId(u64::from(n) + 1)));
         }
-        assert_eq!(sessions.standing(client(0)), Standing::Ended, "the silent one was forgotten");
-        assert_eq!(sessions.standing(client(1)), Standing::Ordered);
+        assert_eq!(sessions.state_of(client(0)), RequestState::Ended, "the silent one was forgotten");
+        assert_eq!(sessions.state_of(client(1)), RequestState::Ordered);
     }
 
     /// One client uses a session number from the end of the range, or has a clock set to 2099. Then it uses enough
@@ -289,7 +292,11 @@ mod tests {
             }
         }
         for client in [named(1 << 40), idle, member] {
-            assert_eq!(sessions.standing(of(client, now + 1, 1)), Standing::Ended, "by the clock it comes too late");
+            assert_eq!(
+                sessions.state_of(of(client, now + 1, 1)),
+                RequestState::Ended,
+                "by the clock it comes too late"
+            );
             let next = of(client, sessions.lowest_session(client).0, 1);
             assert!(sessions.reaches(next) && sessions.order(next, InstanceId(instance)), "{client:?} is shut out");
         }
@@ -311,12 +318,12 @@ mod tests {
             let session = SessionId(instance / 4 + random.u64(1..20));
             let id = RequestId { client: named(name), session, sequence: Sequence(random.u64(1..6)) };
             let before: Vec<RequestId> =
-                used.iter().copied().filter(|id| sessions.standing(*id) != Standing::Ended).collect();
+                used.iter().copied().filter(|id| sessions.state_of(*id) != RequestState::Ended).collect();
             let ends_another = sessions.ends_another(id);
             if sessions.order(id, InstanceId(instance)) {
                 used.push(id);
             }
-            let has_ended = before.iter().any(|id| sessions.standing(*id) == Standing::Ended);
+            let has_ended = before.iter().any(|id| sessions.state_of(*id) == RequestState::Ended);
             assert_eq!(ends_another, has_ended, "{id} in instance {instance}");
             ended += u64::from(has_ended);
         }

@@ -15,7 +15,7 @@ use crate::id::{Digest, ReplicaId, RequestId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, BODIES_SERVED_BYTES_MAX};
 use crate::message::{Message, Status};
 use crate::quorum::Voters;
-use crate::sessions::Standing;
+use crate::sessions::RequestState;
 use crate::surface::{Action, Recipients};
 
 /// The refetching of this replica's acknowledged requests, and its offers to other replicas.
@@ -188,7 +188,7 @@ impl Replica {
     }
 
     fn is_lacking(&self, id: RequestId, digest: Digest) -> bool {
-        let is_open = self.sessions.standing(id) == Standing::Fresh && self.sessions.reaches(id);
+        let is_open = self.sessions.state_of(id) == RequestState::Fresh && self.sessions.reaches(id);
         is_open && self.pending.body(digest).is_none()
     }
 

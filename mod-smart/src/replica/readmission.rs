@@ -302,7 +302,7 @@ impl Replica {
         actions.push(Action::Persist(Record::Readmitted));
         self.leader_timeout.restart(now);
         if !self.regencies.is_synced() {
-            self.report_standing(actions);
+            self.send_stop_data(actions);
         }
         actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
         self.open_next(now, actions);

@@ -188,7 +188,7 @@ impl Replica {
         self.move_to(now, regency);
         self.retract(actions);
         actions.push(Action::Persist(Record::Entered(regency)));
-        self.report_standing(actions);
+        self.send_stop_data(actions);
         self.begin_when_enough(now, actions);
     }
 
@@ -208,7 +208,7 @@ impl Replica {
 
     /// Sends STOPDATA to the leader of the current regency. It is recomputed each time: its content is durable and only
     /// grows.
-    pub(crate) fn report_standing(&mut self, actions: &mut Vec<Action>) {
+    pub(crate) fn send_stop_data(&mut self, actions: &mut Vec<Action>) {
         if self.is_silent() {
             return;
         }
@@ -440,7 +440,7 @@ impl Replica {
         // The leader answers a STOPDATA with its own SYNC, which is needed even if a forwarded one has arrived.
         let lacks_its_sync = !synced || !self.knows_what_binds();
         if lacks_its_sync && self.leader() == sender && status.regency <= current {
-            self.report_standing(actions);
+            self.send_stop_data(actions);
         }
     }
 

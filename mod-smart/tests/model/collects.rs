@@ -87,7 +87,7 @@ pub fn select(rules: &Rules, view: &View, collects: &[(ReplicaId, Collect)]) -> 
 
 /// What one replica says of an instance where several are open at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum WindowCollect {
     /// It has not delivered it.
     Open(Collect),
     /// It has delivered a later one, and the proof of that one says nothing about this one.
@@ -96,10 +96,10 @@ pub enum Standing {
 
 /// What these collects allow to be proposed where several instances are open at a time. No value at all for one that some
 /// collect has passed: it is decided, its proof is beside that of the later one, and whoever lacks it fetches it.
-pub fn select_in_window(rules: &Rules, view: &View, collects: &[(ReplicaId, Standing)]) -> Values {
-    let open = collects.iter().filter_map(|&(replica, standing)| match standing {
-        Standing::Open(collect) => Some((replica, collect)),
-        Standing::Passed => None,
+pub fn select_in_window(rules: &Rules, view: &View, collects: &[(ReplicaId, WindowCollect)]) -> Values {
+    let open = collects.iter().filter_map(|&(replica, collect)| match collect {
+        WindowCollect::Open(collect) => Some((replica, collect)),
+        WindowCollect::Passed => None,
     });
     let open: Vec<(ReplicaId, Collect)> = open.collect();
     let is_passed = open.len() < collects.len();

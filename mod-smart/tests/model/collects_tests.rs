@@ -7,7 +7,7 @@
 use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
 
-use super::{Certificate, Collect, Standing, Value, Values, select, select_in_window, subsets};
+use super::{Certificate, Collect, Value, Values, WindowCollect, select, select_in_window, subsets};
 use crate::rules::Rules;
 
 const X: Value = Value::X;
@@ -55,8 +55,8 @@ fn says(decided_in: u8, who: &Who) -> Vec<Collect> {
 }
 
 /// What each may report in a window: the same, or that it has delivered a later instance.
-fn says_in_window(decided_in: u8, who: &Who) -> Vec<Standing> {
-    says(decided_in, who).into_iter().map(Standing::Open).chain([Standing::Passed]).collect()
+fn says_in_window(decided_in: u8, who: &Who) -> Vec<WindowCollect> {
+    says(decided_in, who).into_iter().map(WindowCollect::Open).chain([WindowCollect::Passed]).collect()
 }
 
 /// Sets of collects for which something is so, and all sets of them.

@@ -1,0 +1,16 @@
+//! The old names of renamed public items.
+
+use crate::{RequestId, RequestState, Sessions};
+
+/// The old name of [`RequestState`].
+#[deprecated(since = "0.2.0", note = "use `RequestState`")]
+pub type Standing = RequestState;
+
+impl Sessions {
+    /// The old name of [`Sessions::state_of`].
+    #[deprecated(since = "0.2.0", note = "use `state_of`")]
+    #[must_use]
+    pub fn standing(&self, id: RequestId) -> RequestState {
+        self.state_of(id)
+    }
+}
