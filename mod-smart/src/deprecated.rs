@@ -14,3 +14,9 @@ impl Sessions {
         self.state_of(id)
     }
 }
+
+/// The old path of [`crate::event`] and [`crate::action`].
+pub mod surface {
+    pub use crate::action::*;
+    pub use crate::event::*;
+}

@@ -7,14 +7,16 @@
 //! Source: Sousa, *Byzantine State Machine Replication for the Masses*, chapter 3 (algorithms 1 to 4) and appendix B
 //! (algorithms 5 and 6). Deviations and their reasons are listed in `PROTOCOL.md#deviations-from-the-thesis`.
 //!
-//! Read in this order: [`id`], [`quorum`], [`request`], [`message`], [`seal`], [`surface`], [`replica`].
+//! Read in this order: [`id`], [`quorum`], [`request`], [`message`], [`seal`], [`event`], [`action`], [`replica`].
 #![forbid(unsafe_code)]
 
+pub mod action;
 pub mod allowance;
 pub mod certificate;
 pub mod checkpoint;
 pub mod codec;
 mod deprecated;
+pub mod event;
 pub mod id;
 mod instance;
 pub mod limits;
@@ -30,13 +32,15 @@ pub mod request;
 pub mod seal;
 pub mod selection;
 pub mod sessions;
-pub mod surface;
 pub mod synchronization;
 mod tally;
 mod voters;
 
+pub use action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients, Statement, Tentative};
 pub use certificate::{Proof, WriteCertificate};
 pub use checkpoint::{Manifest, StableCheckpoint};
+pub use deprecated::surface;
+pub use event::Event;
 pub use id::{
     Client, Digest, Epoch, FrontendId, GroupId, InstanceId, Regency, ReplicaId, RequestId, Sequence, SessionId, Time,
 };
@@ -48,5 +52,4 @@ pub use replica::{Recovered, Replica, Restored};
 pub use request::Request;
 pub use seal::{Keyring, Reject, Sealed, Signature, Signer};
 pub use sessions::{RequestState, Sessions};
-pub use surface::{Action, Answer, Decision, Event, Misbehaviour, Recipients, Statement, Tentative};
 pub use synchronization::{Evidence, StopData, Sync};

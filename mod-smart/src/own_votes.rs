@@ -9,13 +9,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::action::{Action, Recipients};
 use crate::certificate::VoteKind;
+use crate::event::Event;
 use crate::id::{InstanceId, ReplicaId};
 use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};
 use crate::record::Record;
 use crate::seal::Seal;
-use crate::surface::{Action, Event, Recipients};
 
 /// The ACCEPTs of a replica in instances that it has not seen decided.
 #[derive(Clone, Debug)]

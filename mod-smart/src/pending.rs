@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::action::Answer;
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sequence, SessionId, Time};
 use crate::limits::Limits;
 use crate::ordered_bodies::OrderedBodies;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
-use crate::surface::Answer;
 
 /// The requests that wait to be ordered.
 #[derive(Debug, Default)]

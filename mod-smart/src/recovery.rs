@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::action::{Action, Recipients, Statement};
 use crate::certificate::{Vote, VoteKind, WriteCertificate};
 use crate::checkpoint::{Manifest, StableCheckpoint};
 use crate::codec::CodecError;
@@ -23,7 +24,6 @@ use crate::replica::synchronization::{Asked, Regencies};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
-use crate::surface::{Action, Recipients, Statement};
 use crate::synchronization::Sync;
 
 /// The newest checkpoint that is durable here.
@@ -143,7 +143,7 @@ impl Recovered {
                 let unbounded = Limits { pending_bytes_max: usize::MAX, ..self.replica.limits.clone() };
                 let sessions = &self.replica.sessions;
                 let admitted = self.replica.pending.admit(Time(0), &request, Entrance::Needed, sessions, &unbounded);
-                debug_assert_ne!(admitted, Err(crate::surface::Answer::Overloaded));
+                debug_assert_ne!(admitted, Err(crate::action::Answer::Overloaded));
                 self.replica.pending.renew(request.digest());
                 let id = request.value().id;
                 match sessions.state_of(id) {

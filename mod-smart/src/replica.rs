@@ -21,6 +21,8 @@ mod transfer;
 
 use std::collections::BTreeMap;
 
+use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
+use crate::event::Event;
 use crate::id::{Client, Digest, Epoch, InstanceId, Regency, ReplicaId, SessionId, Time};
 use crate::instance::{self, Instance, Instances};
 use crate::limits::Limits;
@@ -32,7 +34,6 @@ pub use crate::recovery::{Recovered, RecoveryError, Restored};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
-use crate::surface::{Action, Answer, Decision, Event, Misbehaviour, MisbehaviourKind, Recipients};
 pub use leader_timeout::StopReason;
 
 /// A replica of an ordering group.

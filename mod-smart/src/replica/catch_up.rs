@@ -1,13 +1,13 @@
 //! Catch-up: fetches missing decisions with their proofs from other replicas. A faulty source costs one retry.
 
 use super::{Replica, send};
+use crate::action::Action;
 use crate::allowance::Allowance;
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::BODIES_SERVED_BYTES_MAX;
 use crate::message::{DecidedBatch, Message};
 use crate::record::{Decided, Record};
 use crate::seal::Sealed;
-use crate::surface::Action;
 
 /// A peer's last reported progress, with the rate limits on what it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

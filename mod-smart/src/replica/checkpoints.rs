@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Replica, report, send};
+use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
 use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId};
 use crate::instance;
@@ -19,7 +20,6 @@ use crate::limits::{CHECKPOINT_VOTES_MAX, CHECKPOINTS_KEPT_MAX};
 use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};
 use crate::record::Record;
-use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 
 /// What this replica knows of checkpoints.
 #[derive(Debug, Default)]

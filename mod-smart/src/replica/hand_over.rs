@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use super::Replica;
 use super::leader_timeout::StopReason;
+use crate::action::Action;
 use crate::id::{Regency, ReplicaId, Time};
-use crate::surface::Action;
 
 /// When this replica last accepted a hand-over from each leader.
 #[derive(Debug, Default)]

@@ -20,13 +20,12 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pace::{Measurement, Pace};
-
 use super::Replica;
+use crate::action::{Action, Recipients};
 use crate::id::{Digest, InstanceId, Regency, ReplicaId, RequestId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, Limits};
 use crate::message::Message;
-use crate::surface::{Action, Recipients};
+use pace::{Measurement, Pace};
 
 /// Why a replica asked to leave a regency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{Replica, report};
+use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::instance::Progress;
@@ -12,7 +13,6 @@ use crate::limits::BATCH_REQUESTS_MAX;
 use crate::message::{Message, Propose};
 use crate::record::Record;
 use crate::sessions::Sessions;
-use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 
 impl Replica {
     /// The leader proposes for every open instance that has no proposal yet (Alg. 1 lines 6 to 9): the batch that the

@@ -11,12 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Replica, send};
+use crate::action::{Action, Recipients};
 use crate::id::{Digest, ReplicaId, RequestId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, BODIES_SERVED_BYTES_MAX};
 use crate::message::{Message, Status};
 use crate::quorum::Voters;
 use crate::sessions::RequestState;
-use crate::surface::{Action, Recipients};
 
 /// The refetching of this replica's acknowledged requests, and its offers to other replicas.
 #[derive(Debug, Default)]

@@ -24,12 +24,12 @@ use std::collections::BTreeMap;
 
 use super::leader_timeout::StopReason;
 use super::{Replica, send};
+use crate::action::{Action, Recipients};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::instance::Instance;
 use crate::message::{Message, ProbeReply, Status};
 use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};
-use crate::surface::{Action, Recipients};
 
 /// The readmission state of this replica, and its part in the readmission of others.
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{Replica, send};
+use crate::action::{Action, Recipients};
 use crate::id::{Digest, Epoch, InstanceId, ReplicaId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX, REPAIRS_MAX};
 use crate::message::{Message, Propose, Status};
@@ -14,7 +15,6 @@ use crate::record::Record;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::selection::Binding;
-use crate::surface::{Action, Recipients};
 
 /// The fetching of bodies that open proposals lack.
 #[derive(Debug, Default)]

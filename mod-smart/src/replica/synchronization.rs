@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 use super::leader_timeout::StopReason;
 use super::{Replica, report, send};
+use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::certificate::{SignedVote, WriteCertificate};
 use crate::id::{Digest, InstanceId, Regency, ReplicaId, Time};
 use crate::message::{Message, Status};
 use crate::quorum::Voters;
 use crate::record::Record;
 use crate::selection::{self, Binding};
-use crate::surface::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::synchronization::{Claim, SignedStopData, StopData, Sync};
 
 /// This replica's state in the sequence of regencies.

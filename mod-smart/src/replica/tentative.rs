@@ -13,11 +13,11 @@
 use std::collections::VecDeque;
 
 use super::Replica;
+use crate::action::{Action, Tentative};
 use crate::id::{Digest, InstanceId, Regency};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::Sessions;
-use crate::surface::{Action, Tentative};
 
 /// What was delivered tentatively, beyond what is delivered.
 #[derive(Debug, Default)]

@@ -12,13 +12,13 @@ use bytes::Bytes;
 
 use self::incoming::{Checked, Incoming};
 use super::{Replica, report, send};
+use crate::action::{Action, MisbehaviourKind};
 use crate::checkpoint::{Manifest, StableCheckpoint, split_state};
 use crate::id::{InstanceId, ReplicaId, Time};
 use crate::limits::CHUNKS_SERVED_MAX;
 use crate::message::Message;
 use crate::record::Record;
 use crate::sessions::Sessions;
-use crate::surface::{Action, MisbehaviourKind};
 
 /// The state transfer in progress, if any.
 #[derive(Debug, Default)]

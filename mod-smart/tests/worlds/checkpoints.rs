@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use mod_smart::action::MisbehaviourKind;
 use mod_smart::checkpoint::CheckpointVote;
-use mod_smart::surface::MisbehaviourKind;
 use mod_smart::{Client, Digest, InstanceId, Limits, Message, Record, ReplicaId, View};
 
 use crate::world::{GROUP, Name, Packet, World};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use mod_smart::action::MisbehaviourKind;
 use mod_smart::certificate::{SignedVote, Vote, VoteKind};
 use mod_smart::limits::SESSIONS_MAX;
 use mod_smart::message::Propose;
-use mod_smart::surface::MisbehaviourKind;
 use mod_smart::{
     Answer, Client, Digest, Epoch, Event, InstanceId, Limits, Message, Record, Reject, ReplicaId, Sealed, View,
 };

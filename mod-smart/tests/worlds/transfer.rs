@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::surface::MisbehaviourKind;
+use mod_smart::action::MisbehaviourKind;
 use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
 
 use crate::world::{GROUP, Name, Names, Packet, World};

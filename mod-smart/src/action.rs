@@ -1,42 +1,13 @@
 //! The outputs of a replica: the actions that its host performs.
 
 use crate::certificate::{Proof, Vote};
-use crate::checkpoint::{CheckpointVote, Manifest, StableCheckpoint};
+use crate::checkpoint::{CheckpointVote, StableCheckpoint};
 use crate::id::{Digest, Epoch, GroupId, InstanceId, Regency, ReplicaId, RequestId};
 use crate::message::Message;
 use crate::record::Record;
 use crate::request::Request;
 use crate::seal::{Sealed, Signer};
 use crate::synchronization::StopData;
-
-/// An input of [`crate::Replica::handle`].
-#[derive(Clone, Debug)]
-pub enum Event {
-    /// A client's request, sealed by it.
-    Request(Sealed<Request>),
-    /// A message of a replica of the group, this one included.
-    Message(Sealed<Message>),
-    /// The link to this replica is up, perhaps again. Any earlier message to it may have been lost.
-    Connected(ReplicaId),
-    /// The checkpoint that [`Action::TakeCheckpoint`] asked for is durable, and this is its manifest.
-    CheckpointTaken {
-        /// The instance after which the state was taken.
-        instance: InstanceId,
-        /// Manifest of [`crate::checkpoint::join_state`] of the session windows and the application's snapshot.
-        manifest: Manifest,
-    },
-    /// The state that [`Action::InstallState`] gave is durable, and the application continues from it.
-    StateInstalled(InstanceId),
-    /// A hand-over by the leader of this regency was delivered. A repeated or late event does nothing.
-    HandOver {
-        /// The regency whose leader asked.
-        regency: Regency,
-        /// The replica that is to lead next.
-        to: ReplicaId,
-    },
-    /// The deadline that [`crate::Replica::deadline`] named has passed.
-    Wake,
-}
 
 /// An effect that the host must perform for a replica.
 ///
@@ -69,7 +40,7 @@ pub enum Action {
         from: InstanceId,
     },
     /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
-    /// durable asynchronously and then sends [`Event::CheckpointTaken`]; recovery starts from the newest one. The
+    /// durable asynchronously and then sends [`crate::Event::CheckpointTaken`]; recovery starts from the newest one. The
     /// [`Record::Mark`] of this instance precedes it in the journal.
     TakeCheckpoint {
         /// The instance after which the state is taken.
@@ -93,7 +64,7 @@ pub enum Action {
         index: u32,
     },
     /// Complete a state transfer: make this state durable as the newest checkpoint, load it into the application, and
-    /// send [`Event::StateInstalled`]. Nothing is delivered before that.
+    /// send [`crate::Event::StateInstalled`]. Nothing is delivered before that.
     InstallState {
         /// The certificate of the state.
         checkpoint: StableCheckpoint,

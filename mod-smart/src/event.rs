@@ -1,0 +1,36 @@
+//! The inputs of a replica: the events that its host reports.
+
+use crate::checkpoint::Manifest;
+use crate::id::{InstanceId, Regency, ReplicaId};
+use crate::message::Message;
+use crate::request::Request;
+use crate::seal::Sealed;
+
+/// An input of [`crate::Replica::handle`].
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A client's request, sealed by it.
+    Request(Sealed<Request>),
+    /// A message of a replica of the group, this one included.
+    Message(Sealed<Message>),
+    /// The link to this replica is up, perhaps again. Any earlier message to it may have been lost.
+    Connected(ReplicaId),
+    /// The checkpoint that [`crate::Action::TakeCheckpoint`] asked for is durable, and this is its manifest.
+    CheckpointTaken {
+        /// The instance after which the state was taken.
+        instance: InstanceId,
+        /// Manifest of [`crate::checkpoint::join_state`] of the session windows and the application's snapshot.
+        manifest: Manifest,
+    },
+    /// The state that [`crate::Action::InstallState`] gave is durable, and the application continues from it.
+    StateInstalled(InstanceId),
+    /// A hand-over by the leader of this regency was delivered. A repeated or late event does nothing.
+    HandOver {
+        /// The regency whose leader asked.
+        regency: Regency,
+        /// The replica that is to lead next.
+        to: ReplicaId,
+    },
+    /// The deadline that [`crate::Replica::deadline`] named has passed.
+    Wake,
+}
