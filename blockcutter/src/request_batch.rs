@@ -14,7 +14,7 @@ use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, ENVELOPES_MAX};
 
 /// Collects envelopes into the body of one request.
 #[derive(Debug, Default)]
-pub struct BundleBuilder {
+pub struct RequestBatchBuilder {
     /// By channel, and the config sequence they were admitted under.
     groups: BTreeMap<(ChannelId, u64), Vec<Bytes>>,
     configs: Vec<(ChannelId, u64, Bytes)>,
@@ -22,7 +22,7 @@ pub struct BundleBuilder {
     bytes: usize,
 }
 
-impl BundleBuilder {
+impl RequestBatchBuilder {
     /// An empty batch.
     #[must_use]
     pub fn new() -> Self {
@@ -113,14 +113,14 @@ mod tests {
     #[test]
     fn envelopes_are_grouped_by_channel_in_their_order() {
         let (a, b) = (channel("a"), channel("b"));
-        let mut bundle = BundleBuilder::new();
-        assert!(bundle.is_empty());
-        bundle.push_config(&a, 1, Bytes::from("config"));
+        let mut batch = RequestBatchBuilder::new();
+        assert!(batch.is_empty());
+        batch.push_config(&a, 1, Bytes::from("config"));
         for (channel, sequence, envelope) in [(&b, 0, "b1"), (&a, 1, "a1"), (&b, 0, "b2"), (&a, 1, ""), (&a, 0, "a0")] {
-            bundle.push(channel, sequence, Bytes::from(envelope));
+            batch.push(channel, sequence, Bytes::from(envelope));
         }
-        let (len, bytes) = (bundle.len(), bundle.bytes());
-        let body = bundle.finish();
+        let (len, bytes) = (batch.len(), batch.bytes());
+        let body = batch.finish();
         assert_eq!((len, bytes), (6, body.len()));
         let expected = vec![
             Command::Envelopes { channel: a.clone(), sequence: 0, envelopes: vec![Bytes::from("a0")] },
@@ -134,21 +134,21 @@ mod tests {
     #[test]
     fn a_bundle_knows_when_it_is_full() {
         let ch = channel("ch");
-        let mut bundle = BundleBuilder::new();
+        let mut batch = RequestBatchBuilder::new();
         for _ in 0..ENVELOPES_MAX {
-            assert!(bundle.has_room_for(&ch, 0, &Bytes::new()));
-            bundle.push(&ch, 0, Bytes::new());
+            assert!(batch.has_room_for(&ch, 0, &Bytes::new()));
+            batch.push(&ch, 0, Bytes::new());
         }
-        assert!(!bundle.has_room_for(&ch, 0, &Bytes::new()));
-        assert!(decode(bundle.finish()).is_ok());
+        assert!(!batch.has_room_for(&ch, 0, &Bytes::new()));
+        assert!(decode(batch.finish()).is_ok());
 
         let exact = BODY_BYTES_MAX - group_bytes(&ch) - envelope_bytes(&Bytes::new());
         let envelope = Bytes::from(vec![0; exact + 1]);
-        let mut bundle = BundleBuilder::new();
-        assert!(!bundle.has_room_for(&ch, 0, &envelope));
-        assert!(bundle.has_room_for(&ch, 0, &envelope.slice(1..)));
-        bundle.push(&ch, 0, envelope.slice(1..));
-        assert!(!bundle.has_room_for(&ch, 0, &Bytes::new()));
-        assert!(decode(bundle.finish()).is_ok());
+        let mut batch = RequestBatchBuilder::new();
+        assert!(!batch.has_room_for(&ch, 0, &envelope));
+        assert!(batch.has_room_for(&ch, 0, &envelope.slice(1..)));
+        batch.push(&ch, 0, envelope.slice(1..));
+        assert!(!batch.has_room_for(&ch, 0, &Bytes::new()));
+        assert!(decode(batch.finish()).is_ok());
     }
 }
