@@ -1,8 +1,44 @@
 //! The old names of renamed public items.
 
+use crate::opening_votes::OpeningVotes;
+use crate::{OpeningVote, Ordering};
+
 /// The old path of [`crate::request_batch`].
 pub mod bundle {
     /// The old name of [`crate::RequestBatchBuilder`].
     #[deprecated(since = "0.2.0", note = "use `RequestBatchBuilder`")]
     pub type BundleBuilder = crate::RequestBatchBuilder;
+}
+
+/// The old path of [`crate::opening_votes`].
+pub mod asks {
+    pub use crate::opening_votes::{GenesisDigest, genesis_digest};
+
+    /// The old name of [`crate::OpeningVote`].
+    #[deprecated(since = "0.2.0", note = "use `OpeningVote`")]
+    pub type OpeningAsk = crate::OpeningVote;
+
+    /// The old name of [`crate::opening_votes::OpeningVotes`].
+    #[deprecated(since = "0.2.0", note = "use `opening_votes::OpeningVotes`")]
+    pub type OpeningAsks = crate::opening_votes::OpeningVotes;
+}
+
+/// The old name of [`crate::OPENING_VOTES_PER_REPLICA_MAX`].
+#[deprecated(since = "0.2.0", note = "use `OPENING_VOTES_PER_REPLICA_MAX`")]
+pub const ASKS_PER_REPLICA_MAX: usize = crate::OPENING_VOTES_PER_REPLICA_MAX;
+
+impl OpeningVotes {
+    /// The old name of [`OpeningVotes::on_vote`].
+    #[deprecated(since = "0.2.0", note = "use `on_vote`")]
+    pub fn on_ask(&mut self, ask: OpeningVote) -> Option<mod_smart::Voters> {
+        self.on_vote(ask)
+    }
+}
+
+impl Ordering {
+    /// The old name of [`Ordering::opening_votes`].
+    #[deprecated(since = "0.2.0", note = "use `opening_votes`")]
+    pub fn asks(&self) -> impl Iterator<Item = OpeningVote> {
+        self.opening_votes()
+    }
 }

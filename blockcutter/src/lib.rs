@@ -11,7 +11,6 @@
 
 pub mod admission;
 pub mod ahead;
-pub mod asks;
 pub mod chain;
 pub mod command;
 pub mod config_block;
@@ -21,6 +20,7 @@ mod forgetting;
 pub mod level;
 pub mod limits;
 mod opening;
+pub mod opening_votes;
 pub mod ordered;
 pub mod ordering;
 pub mod output;
@@ -31,14 +31,15 @@ pub mod timers;
 
 pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, judge};
 pub use ahead::Ahead;
-pub use asks::{GenesisDigest, OpeningAsk};
 pub use chain::{Chain, OpenCut, Tip};
 pub use command::{Command, CommandError};
 pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
 #[allow(deprecated)]
-pub use deprecated::{bundle, bundle::BundleBuilder};
+pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder};
 pub use level::Level;
+pub use limits::OPENING_VOTES_PER_REPLICA_MAX;
+pub use opening_votes::{GenesisDigest, OpeningVote};
 pub use ordering::{Ordering, Stretch};
 pub use output::{CutBlock, Output, SkipReason};
 pub use request_batch::RequestBatchBuilder;

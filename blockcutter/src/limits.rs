@@ -3,6 +3,9 @@
 //! Request bodies come from clients, so each number also bounds the memory that one client can use at every replica.
 //! Only a quorum of administrators can open a channel.
 
+#[allow(deprecated)]
+pub use crate::deprecated::ASKS_PER_REPLICA_MAX;
+
 /// Most bytes of one request body. Leaves room for the largest envelope that Fabric's own 100 MiB messages can carry.
 pub const BODY_BYTES_MAX: usize = 104 << 20;
 
@@ -24,7 +27,7 @@ pub const CHANNELS_MAX: usize = 1000;
 pub const IDLE_INSTANCES_MIN: u64 = 10_000;
 
 /// Most outstanding votes of one replica for channels that are not open yet.
-pub const ASKS_PER_REPLICA_MAX: usize = CHANNELS_MAX;
+pub const OPENING_VOTES_PER_REPLICA_MAX: usize = CHANNELS_MAX;
 
 /// How many of the last ordered envelopes of a channel are remembered, so that a repeat is left out.
 pub const ORDERED_DIGESTS_MAX: usize = 65_536;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use sha2::{Digest as _, Sha256};
 
-use crate::asks::{GenesisDigest, genesis_digest};
 use crate::chain::{Chain, Tip};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
+use crate::opening_votes::{GenesisDigest, genesis_digest};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::Output;
 

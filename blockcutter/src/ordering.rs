@@ -15,13 +15,13 @@ use fabric_proto::ChannelId;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
-use crate::asks::{OpeningAsk, OpeningAsks};
 use crate::chain::{Chain, OpenCut, Tip};
 use crate::command::{self, Command};
 use crate::forgetting::Tombstone;
 use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
 use crate::opening::{Opening, Way};
+use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::output::{Output, SkipReason};
 
 /// The state of one ordering group: a function of its view and of the bodies ordered so far.
@@ -29,7 +29,7 @@ use crate::output::{Output, SkipReason};
 pub struct Ordering {
     pub(crate) view: View,
     pub(crate) chains: BTreeMap<ChannelId, Chain>,
-    pub(crate) asks: OpeningAsks,
+    pub(crate) opening_votes: OpeningVotes,
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
 }
@@ -52,7 +52,7 @@ impl Ordering {
         Self {
             view,
             chains: BTreeMap::new(),
-            asks: OpeningAsks::default(),
+            opening_votes: OpeningVotes::default(),
             level: Level::FIRST,
             tombstones: BTreeMap::new(),
         }
@@ -127,8 +127,8 @@ impl Ordering {
     }
 
     /// The votes for channels that are not open yet, sorted by channel and replica.
-    pub fn asks(&self) -> impl Iterator<Item = OpeningAsk> {
-        self.asks.iter()
+    pub fn opening_votes(&self) -> impl Iterator<Item = OpeningVote> {
+        self.opening_votes.iter()
     }
 
     fn on_command(&mut self, at: InstanceId, client: Client, command: Command, out: &mut Vec<Output>) {
@@ -143,12 +143,12 @@ impl Ordering {
                 self.on_cut_ask(at, channel, (replica, number), out);
             }
             (Command::OpenChannel { channel, genesis }, Client::Replica(replica)) if self.view.has(replica) => {
-                self.on_opening_ask(at, channel, replica, Way::Genesis(genesis), out);
+                self.on_opening_vote(at, channel, replica, Way::Genesis(genesis), out);
             }
             (Command::TakeUpChannel { channel, config_block, tip, ordered }, Client::Replica(replica))
                 if self.view.has(replica) =>
             {
-                self.on_opening_ask(at, channel, replica, Way::AtTip { config_block, tip, ordered }, out);
+                self.on_opening_vote(at, channel, replica, Way::AtTip { config_block, tip, ordered }, out);
             }
             (Command::HandOver { regency, to }, Client::Replica(replica))
                 if self.view.leader(regency) == replica && self.view.has(to) =>
@@ -253,7 +253,7 @@ impl Ordering {
         }
     }
 
-    fn on_opening_ask(
+    fn on_opening_vote(
         &mut self,
         at: InstanceId,
         channel: ChannelId,
@@ -261,7 +261,7 @@ impl Ordering {
         way: Way,
         out: &mut Vec<Output>,
     ) {
-        match self.ask(&channel, replica, way) {
+        match self.count_opening_vote(&channel, replica, way) {
             Ok(None) => {}
             Ok(Some(opening)) => self.open(at, opening, out),
             Err(reason) => skip(out, channel, reason),
@@ -269,9 +269,14 @@ impl Ordering {
     }
 
     /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
-    fn ask(&mut self, channel: &ChannelId, replica: ReplicaId, way: Way) -> Result<Option<Opening>, SkipReason> {
-        let ask = OpeningAsk { channel: channel.clone(), replica, genesis: way.digest() };
-        if self.asks.contains(&ask) {
+    fn count_opening_vote(
+        &mut self,
+        channel: &ChannelId,
+        replica: ReplicaId,
+        way: Way,
+    ) -> Result<Option<Opening>, SkipReason> {
+        let vote = OpeningVote { channel: channel.clone(), replica, genesis: way.digest() };
+        if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
         let opening = way.read(channel)?;
@@ -280,17 +285,17 @@ impl Ordering {
             return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
         }
         if self.level >= Level::FORGETTING {
-            self.asks.make_room(replica);
+            self.opening_votes.make_room(replica);
         } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
         }
-        let voters = self.asks.on_ask(ask).ok_or(SkipReason::TooManyAsks)?;
+        let voters = self.opening_votes.on_vote(vote).ok_or(SkipReason::TooManyAsks)?;
         Ok(self.view.is_quorum(voters).then_some(opening))
     }
 
     fn open(&mut self, at: InstanceId, opening: Opening, out: &mut Vec<Output>) {
         let (chain, opened) = opening.open();
-        self.asks.remove(&chain.channel);
+        self.opening_votes.remove(&chain.channel);
         self.chains.insert(chain.channel.clone(), Chain { active_at: at, ..chain });
         if self.level >= Level::FORGETTING {
             self.forget_idle(at);

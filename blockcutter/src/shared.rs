@@ -26,7 +26,7 @@ pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
         ("envelopes_max", limits::ENVELOPES_MAX as u64),
         ("config_block_bytes_max", limits::CONFIG_BLOCK_BYTES_MAX as u64),
         ("channels_max", limits::CHANNELS_MAX as u64),
-        ("asks_per_replica_max", limits::ASKS_PER_REPLICA_MAX as u64),
+        ("asks_per_replica_max", limits::OPENING_VOTES_PER_REPLICA_MAX as u64),
         ("ordered_digests_max", limits::ORDERED_DIGESTS_MAX as u64),
         ("idle_instances_min", limits::IDLE_INSTANCES_MIN),
     ]

@@ -12,14 +12,14 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, admit_envelope};
-use crate::asks::{OpeningAsk, OpeningAsks};
 use crate::chain::{Chain, Tip};
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
 use crate::forgetting::Tombstone;
 use crate::level::Level;
-use crate::limits::{ASKS_PER_REPLICA_MAX, CHANNELS_MAX, ORDERED_DIGESTS_MAX};
+use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, ORDERED_DIGESTS_MAX};
+use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 
@@ -71,12 +71,12 @@ impl Ordering {
         for chain in self.chains.values() {
             write_chain(&mut writer, chain);
         }
-        let asks: Vec<OpeningAsk> = self.asks.iter().collect();
-        writer.count(asks.len());
-        for ask in asks {
-            write_channel(&mut writer, &ask.channel);
-            writer.u16(ask.replica.0);
-            writer.raw(&ask.genesis);
+        let votes: Vec<OpeningVote> = self.opening_votes.iter().collect();
+        writer.count(votes.len());
+        for vote in votes {
+            write_channel(&mut writer, &vote.channel);
+            writer.u16(vote.replica.0);
+            writer.raw(&vote.genesis);
         }
         if self.level >= Level::FORGETTING {
             write_past(&mut writer, self);
@@ -112,7 +112,7 @@ impl Ordering {
             let chain = read_chain(&mut reader, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
-        ordering.asks = read_asks(&mut reader, &ordering)?;
+        ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
         if forgets {
             read_past(&mut reader, &mut ordering)?;
         }
@@ -165,7 +165,7 @@ fn read_past(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), Restore
     }
     let has_moved = |channel| ordering.tombstones.contains_key(channel);
     if ordering.chains.iter().any(|(channel, chain)| chain.is_moved || has_moved(channel))
-        || ordering.asks.iter().any(|ask| ordering.tombstones.contains_key(&ask.channel))
+        || ordering.opening_votes.iter().any(|vote| ordering.tombstones.contains_key(&vote.channel))
     {
         return Err(RestoreError::Contradiction("a channel that has moved is not forgotten"));
     }
@@ -255,19 +255,19 @@ fn read_flag(reader: &mut Reader) -> Result<bool, RestoreError> {
     }
 }
 
-fn read_asks(reader: &mut Reader, ordering: &Ordering) -> Result<OpeningAsks, RestoreError> {
-    let mut asks = OpeningAsks::default();
-    for _ in 0..read_count(reader, ASKS_PER_REPLICA_MAX * ordering.view.n())? {
+fn read_opening_votes(reader: &mut Reader, ordering: &Ordering) -> Result<OpeningVotes, RestoreError> {
+    let mut votes = OpeningVotes::default();
+    for _ in 0..read_count(reader, OPENING_VOTES_PER_REPLICA_MAX * ordering.view.n())? {
         let channel = read_channel(reader).map_err(RestoreError::Channel)?;
-        let ask = OpeningAsk { channel, replica: ReplicaId(reader.u16()?), genesis: reader.array()? };
-        if ordering.chains.contains_key(&ask.channel) || !ordering.view.has(ask.replica) {
+        let vote = OpeningVote { channel, replica: ReplicaId(reader.u16()?), genesis: reader.array()? };
+        if ordering.chains.contains_key(&vote.channel) || !ordering.view.has(vote.replica) {
             return Err(RestoreError::Contradiction("an ask for an open channel, or of a stranger"));
         }
-        if asks.on_ask(ask).is_none() {
+        if votes.on_vote(vote).is_none() {
             return Err(RestoreError::Contradiction("too many asks of one replica"));
         }
     }
-    Ok(asks)
+    Ok(votes)
 }
 
 /// Reads a count. The caller reads the items one by one, so a false count allocates nothing.
@@ -306,12 +306,12 @@ mod tests {
         let mut ordering = Ordering::new(view());
         for name in ["a", "b"] {
             let channel = ChannelId::new(name).unwrap();
-            ordering.asks.on_ask(OpeningAsk { channel, replica: ReplicaId(0), genesis: [1; 32] });
+            ordering.opening_votes.on_vote(OpeningVote { channel, replica: ReplicaId(0), genesis: [1; 32] });
         }
         let snapshot = ordering.snapshot();
         assert!(Ordering::restore(view(), snapshot.clone()).is_ok());
-        let (rest, asks) = snapshot.split_at(snapshot.len() - 2 * (LENGTH_BYTES + 1 + 2 + 32));
-        let (first, second) = asks.split_at(asks.len() / 2);
+        let (rest, votes) = snapshot.split_at(snapshot.len() - 2 * (LENGTH_BYTES + 1 + 2 + 32));
+        let (first, second) = votes.split_at(votes.len() / 2);
         let swapped = Bytes::from([rest, second, first].concat());
         assert!(matches!(Ordering::restore(view(), swapped), Err(RestoreError::Contradiction(_))));
     }

@@ -1,6 +1,6 @@
 //! What changes when a group rises to level 2, and that nothing does before.
 
-use blockcutter::limits::{ASKS_PER_REPLICA_MAX, CHANNELS_MAX};
+use blockcutter::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
 use blockcutter::{Command, Level, Objection, Ordering, Output, RestoreError, SkipReason, Verification, command};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -126,12 +126,12 @@ fn a_thousand_channels_of_the_past_refuse_no_new_one_and_the_longest_idle_forget
 fn a_thousand_joins_that_were_withdrawn_refuse_no_new_one() {
     let mut ordering = Ordering::new(view(4));
     order(&mut ordering, replica(1), open(0));
-    (0..ASKS_PER_REPLICA_MAX).for_each(|number| drop(order_at(&mut ordering, 1, open(number))));
-    assert_eq!(skips(&order_at(&mut ordering, 1, open(ASKS_PER_REPLICA_MAX))), [SkipReason::TooManyAsks]);
+    (0..OPENING_VOTES_PER_REPLICA_MAX).for_each(|number| drop(order_at(&mut ordering, 1, open(number))));
+    assert_eq!(skips(&order_at(&mut ordering, 1, open(OPENING_VOTES_PER_REPLICA_MAX))), [SkipReason::TooManyAsks]);
     raise(&mut ordering);
-    order_at(&mut ordering, 2, open(ASKS_PER_REPLICA_MAX));
-    let asks: Vec<_> = restored(&ordering).asks().map(|ask| (ask.replica.0, ask.channel)).collect();
-    assert_eq!(asks, [(1, name(0)), (0, name(ASKS_PER_REPLICA_MAX))]);
+    order_at(&mut ordering, 2, open(OPENING_VOTES_PER_REPLICA_MAX));
+    let asks: Vec<_> = restored(&ordering).opening_votes().map(|vote| (vote.replica.0, vote.channel)).collect();
+    assert_eq!(asks, [(1, name(0)), (0, name(OPENING_VOTES_PER_REPLICA_MAX))]);
 }
 
 fn name(number: usize) -> ChannelId {

@@ -25,14 +25,14 @@ fn a_channel_opens_when_a_quorum_asks_for_one_genesis() {
     for by in [0, 1, 1, 0] {
         assert!(ask_open(&mut ordering, by, &bftch(), &genesis).is_empty(), "two replicas, however often they ask");
     }
-    assert_eq!((ordering.asks().count(), ordering.channels().len()), (2, 0));
+    assert_eq!((ordering.opening_votes().count(), ordering.channels().len()), (2, 0));
 
     let out = ask_open(&mut ordering, 3, &bftch(), &genesis);
     let [Output::Opened { channel, genesis: block_0, config }] = &out[..] else { panic!("{out:?}") };
     assert_eq!((channel, block_0, config.batch_size().max_message_count), (&bftch(), &genesis, 10));
     let header_hash = Block::decode(genesis.clone()).unwrap().header.unwrap().hash();
     assert_eq!(ordering.tip(&bftch()), Some(Tip { number: 0, header_hash }));
-    assert_eq!((ordering.asks().count(), ordering.open_cut(&bftch())), (0, None));
+    assert_eq!((ordering.opening_votes().count(), ordering.open_cut(&bftch())), (0, None));
 
     let late = ask_open(&mut ordering, 2, &bftch(), &genesis);
     assert_eq!(skips(&late), [SkipReason::ChannelOpen]);
@@ -47,7 +47,7 @@ fn conflicting_asks_are_visible_and_a_later_ask_replaces_an_earlier() {
     for (by, genesis) in [(0, &right), (1, &wrong), (2, &right), (3, &wrong)] {
         assert!(ask_open(&mut ordering, by, &bftch(), genesis).is_empty());
     }
-    let digests: Vec<_> = ordering.asks().map(|ask| ask.genesis).collect();
+    let digests: Vec<_> = ordering.opening_votes().map(|vote| vote.genesis).collect();
     assert_eq!((digests[0] == digests[2], digests[1] == digests[3], digests[0] == digests[1]), (true, true, false));
     let out = ask_open(&mut ordering, 3, &bftch(), &right);
     assert!(matches!(&out[..], [Output::Opened { genesis, .. }] if *genesis == right));
@@ -74,7 +74,7 @@ fn a_genesis_of_another_channel_opens_nothing() {
     let mut ordering = Ordering::new(view(1));
     let out = ask_open(&mut ordering, 0, &channel("other"), &real_genesis());
     assert!(matches!(&skips(&out)[..], [SkipReason::ConfigBlock(_)]), "{out:?}");
-    assert_eq!((ordering.asks().count(), ordering.channels().len()), (0, 0));
+    assert_eq!((ordering.opening_votes().count(), ordering.channels().len()), (0, 0));
 }
 
 #[test]

@@ -89,7 +89,7 @@ proptest! {
         prop_assert_eq!(&outputs, &run(&mut other, late));
         prop_assert_eq!(&outputs, &run(&mut restored, late));
         prop_assert_eq!(one.snapshot(), restored.snapshot());
-        prop_assert_eq!(one.asks().collect::<Vec<_>>(), restored.asks().collect::<Vec<_>>());
+        prop_assert_eq!(one.opening_votes().collect::<Vec<_>>(), restored.opening_votes().collect::<Vec<_>>());
     }
 
     #[test]
