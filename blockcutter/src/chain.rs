@@ -24,6 +24,7 @@ use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signat
 use crate::cutter::{Cuts, Cutter};
 use crate::ordered::OrderedDigests;
 use crate::output::{CutBlock, SkipReason};
+pub use crate::tip::Tip;
 
 /// One channel's tip, configuration and open cut.
 #[derive(Clone, Debug)]
@@ -44,15 +45,6 @@ pub struct Chain {
     pub(crate) is_moved: bool,
     /// The instance that opened the channel or cut its last block. Not part of the state at level 1.
     pub(crate) active_at: InstanceId,
-}
-
-/// The last block of a chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tip {
-    /// The block number.
-    pub number: u64,
-    /// SHA-256 of the block header, which the next block names as its previous hash.
-    pub header_hash: [u8; 32],
 }
 
 /// A cut that may still grow.

@@ -10,10 +10,10 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::quorum::REPLICAS_MAX;
 use mod_smart::{Regency, ReplicaId};
 
-use crate::chain::Tip;
 use crate::level::Level;
 use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, CONFIG_BLOCK_BYTES_MAX, ENVELOPES_MAX, ORDERED_DIGESTS_MAX};
 use crate::ordered::EnvelopeDigest;
+use crate::tip::Tip;
 
 /// One command of a request body.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use sha2::{Digest as _, Sha256};
 
-use crate::chain::{Chain, Tip};
+use crate::chain::Chain;
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::opening_votes::{GenesisDigest, genesis_digest};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::Output;
+use crate::tip::Tip;
 
 /// The content of a vote to open a channel.
 #[derive(Clone, Debug)]

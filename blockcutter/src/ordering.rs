@@ -7,6 +7,8 @@
 //! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
 //! replicas vote for it (`PROTOCOL.md#actors`, `PROTOCOL.md#normal-phase`).
 
+pub(crate) mod forgetting;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,14 +17,15 @@ use fabric_proto::ChannelId;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
-use crate::chain::{Chain, OpenCut, Tip};
+use crate::chain::{Chain, OpenCut};
 use crate::command::{self, Command};
-use crate::forgetting::Tombstone;
 use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
 use crate::opening::{Opening, Way};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
+use crate::ordering::forgetting::Tombstone;
 use crate::output::{Output, SkipReason};
+use crate::tip::Tip;
 
 /// The state of one ordering group: a function of its view and of the bodies ordered so far.
 #[derive(Clone, Debug)]

@@ -10,10 +10,10 @@ use fabric_proto::common::BlockHeader;
 use mod_smart::{InstanceId, Regency, ReplicaId};
 
 use crate::admission::EnvelopeReject;
-use crate::chain::Tip;
 use crate::command::CommandError;
 use crate::config_block::ConfigBlockReject;
 use crate::level::Level;
+use crate::tip::Tip;
 
 /// One result of executing a command.
 #[derive(Clone, Debug)]

@@ -12,16 +12,17 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, admit_envelope};
-use crate::chain::{Chain, Tip};
+use crate::chain::Chain;
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
-use crate::forgetting::Tombstone;
 use crate::level::Level;
 use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, ORDERED_DIGESTS_MAX};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
+use crate::ordering::forgetting::Tombstone;
+use crate::tip::Tip;
 
 /// Why a state cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,11 +9,12 @@ use fabric_proto::ChannelId;
 use mod_smart::InstanceId;
 
 use crate::admission::admit_envelope;
-use crate::chain::{Chain, Tip};
+use crate::chain::Chain;
 use crate::limits::{CHANNELS_MAX, IDLE_INSTANCES_MIN};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::output::Output;
+use crate::tip::Tip;
 
 /// What remains of a channel that has moved. It keeps the channel from opening again, lets late envelopes be
 /// resubmitted, and tells a lagging member where the chain ends in this group.
