@@ -11,8 +11,11 @@
 //! and *all correct* (`n - f`: the most that a replica may wait for) count replicas. Two more follow from the fault
 //! model: how many votes bind an instance, and how many equal copies make a block final.
 
+mod voters;
+
 use crate::id::{GroupId, Regency, ReplicaId};
-pub use crate::voters::Voters;
+
+pub use voters::Voters;
 
 /// Voting power of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,60 +8,64 @@
 mod catch_up;
 mod checkpoints;
 mod hand_over;
-pub(crate) mod history;
+mod history;
+mod instance;
 mod leader_timeout;
 mod ordering;
+mod pending;
 mod pipeline;
 mod promises;
-pub(crate) mod readmission;
+mod readmission;
+mod recovery;
 mod repair;
-pub(crate) mod synchronization;
+mod synchronization;
 mod tentative;
 mod transfer;
 
 use std::collections::BTreeMap;
 
+use self::instance::{Instance, Instances};
+use self::pending::{Entrance, Pending};
 use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
 use crate::event::Event;
 use crate::id::{Client, Digest, Epoch, InstanceId, Regency, ReplicaId, SessionId, Time};
-use crate::instance::{self, Instance, Instances};
 use crate::limits::Limits;
 use crate::message::{Message, Status};
-use crate::pending::{Entrance, Pending};
 use crate::quorum::View;
 use crate::record::{Decided, Record};
-pub use crate::recovery::{Recovered, RecoveryError, Restored};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
+
 pub use leader_timeout::StopReason;
+pub use recovery::{Recovered, RecoveryError, Restored};
 
 /// A replica of an ordering group.
 #[derive(Debug)]
 pub struct Replica {
-    pub(crate) me: ReplicaId,
-    pub(crate) view: View,
-    pub(crate) limits: Limits,
-    pub(crate) regencies: synchronization::Regencies,
+    me: ReplicaId,
+    view: View,
+    limits: Limits,
+    regencies: synchronization::Regencies,
     /// The last delivered instance.
-    pub(crate) delivered: InstanceId,
+    delivered: InstanceId,
     /// The proofs of the last deliveries.
-    pub(crate) history: history::History,
-    pub(crate) instances: Instances,
-    pub(crate) pending: Pending,
-    pub(crate) ahead: tentative::Ahead,
-    pub(crate) sessions: Sessions,
-    pub(crate) peers: BTreeMap<ReplicaId, catch_up::PeerState>,
-    pub(crate) catch_up: catch_up::CatchUp,
-    pub(crate) fetching: repair::Fetching,
-    pub(crate) leader_timeout: leader_timeout::LeaderTimeout,
-    pub(crate) pipeline: pipeline::Pipeline,
-    pub(crate) checkpoints: checkpoints::Checkpoints,
-    pub(crate) transfer: transfer::Transfer,
-    pub(crate) readmission: readmission::Readmission,
+    history: history::History,
+    instances: Instances,
+    pending: Pending,
+    ahead: tentative::Ahead,
+    sessions: Sessions,
+    peers: BTreeMap<ReplicaId, catch_up::PeerState>,
+    catch_up: catch_up::CatchUp,
+    fetching: repair::Fetching,
+    leader_timeout: leader_timeout::LeaderTimeout,
+    pipeline: pipeline::Pipeline,
+    checkpoints: checkpoints::Checkpoints,
+    transfer: transfer::Transfer,
+    readmission: readmission::Readmission,
     promises: promises::Promises,
-    pub(crate) hand_overs: hand_over::HandOvers,
-    pub(crate) status_due: Time,
+    hand_overs: hand_over::HandOvers,
+    status_due: Time,
     /// When a session ended whose requests were not yet removed from the pool.
     ended_at: Option<Time>,
     /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until

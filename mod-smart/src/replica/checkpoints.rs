@@ -11,11 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::instance;
 use super::{Replica, report, send};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
 use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId};
-use crate::instance;
 use crate::limits::{CHECKPOINT_VOTES_MAX, CHECKPOINTS_KEPT_MAX};
 use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use super::instance::Progress;
 use super::{Replica, report};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
-use crate::instance::Progress;
 use crate::limits::BATCH_REQUESTS_MAX;
 use crate::message::{Message, Propose};
 use crate::record::Record;

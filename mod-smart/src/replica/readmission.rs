@@ -22,11 +22,11 @@
 
 use std::collections::BTreeMap;
 
+use super::instance::Instance;
 use super::leader_timeout::StopReason;
 use super::{Replica, send};
 use crate::action::{Action, Recipients};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
-use crate::instance::Instance;
 use crate::message::{Message, ProbeReply, Status};
 use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};

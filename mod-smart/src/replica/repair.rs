@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use super::pending::Entrance;
 use super::{Replica, send};
 use crate::action::{Action, Recipients};
 use crate::id::{Digest, Epoch, InstanceId, ReplicaId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX, REPAIRS_MAX};
 use crate::message::{Message, Propose, Status};
-use crate::pending::Entrance;
 use crate::quorum::Voters;
 use crate::record::Record;
 use crate::request::Request;

@@ -3,16 +3,18 @@
 //! It is bounded in bytes and fair among clients. A request is *promised* once its client was answered
 //! [`Answer::Held`].
 
+mod ordered_bodies;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::ordered_bodies::OrderedBodies;
 use crate::action::Answer;
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sequence, SessionId, Time};
 use crate::limits::Limits;
-use crate::ordered_bodies::OrderedBodies;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};

@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::Replica;
+use super::pending::Entrance;
+use super::readmission::Readmission;
+use super::synchronization::{Asked, Regencies};
 use crate::action::{Action, Recipients, Statement};
 use crate::certificate::{Vote, VoteKind, WriteCertificate};
 use crate::checkpoint::{Manifest, StableCheckpoint};
@@ -15,12 +19,8 @@ use crate::codec::CodecError;
 use crate::id::{Client, Digest, InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::message::{Message, Propose};
-use crate::pending::Entrance;
 use crate::quorum::View;
 use crate::record::{Decided, Record, Silence};
-use crate::replica::Replica;
-use crate::replica::readmission::Readmission;
-use crate::replica::synchronization::{Asked, Regencies};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};

@@ -4,14 +4,16 @@
 //! waits and does not know other instances. It reports what changed, and [`crate::replica::Replica`] decides what to
 //! do.
 
+mod tally;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::tally::{Counted, Tally};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind, WriteCertificate};
 use crate::id::{Digest, Epoch, InstanceId, ReplicaId};
 use crate::message::Propose;
 use crate::quorum::{View, Voters};
 use crate::record::Record;
-use crate::tally::{Counted, Tally};
 
 /// One open, or soon to be opened, instance.
 #[derive(Debug, Default)]
