@@ -1,0 +1,39 @@
+//! Keeps the bodies of pending requests in the journal across truncations.
+
+use super::Pending;
+use crate::id::Digest;
+use crate::request::Request;
+use crate::seal::Sealed;
+
+impl Pending {
+    /// Counts a new mark. Returns the requests to write again: those whose newest record precedes the previous mark.
+    pub(crate) fn mark(&mut self) -> Vec<Sealed<Request>> {
+        let previous = self.marks;
+        self.marks += 1;
+        let old = self.bodies.values_mut().filter(|waiting| waiting.marks < previous);
+        old.map(|waiting| {
+            waiting.marks = previous + 1;
+            waiting.request.clone()
+        })
+        .chain(self.ordered.all().chain(self.unreached.values()).chain(self.promised.values()).cloned())
+        .collect()
+    }
+
+    /// Counts a mark during replay.
+    pub(crate) const fn marked(&mut self) {
+        self.marks += 1;
+    }
+
+    /// Replays the record of a request. The record does not say whether it was promised, so it counts as promised.
+    pub(crate) fn renew(&mut self, digest: Digest) {
+        if let Some(waiting) = self.bodies.get_mut(&digest) {
+            waiting.marks = self.marks;
+        }
+        self.note_promise(digest);
+    }
+
+    /// Ends the replay of the journal.
+    pub(crate) fn begin(&mut self) {
+        self.recovered_bytes = self.bytes + self.promised_bytes;
+    }
+}
