@@ -138,5 +138,4 @@ pub enum Weights {
 }
 
 #[cfg(test)]
-#[path = "collects_tests.rs"]
 mod tests;

@@ -12,14 +12,16 @@
 //! *Properties.* Agreement: no two values are decided. Finality: a value whose block signatures satisfy the block policy
 //! at a peer is never contradicted, whoever carried the signatures there.
 
+mod key;
+
 use std::fmt;
 
 use mod_smart::ReplicaId;
 use mod_smart::quorum::{View, Voters};
 
+use self::key::Key;
 use crate::collects::{Certificate, Collect, Value, Values, by_heads, select, subsets};
 use crate::explorer::Model;
-use crate::instance_key::Key;
 use crate::rules::Rules;
 
 /// Most correct replicas a model can have.
@@ -307,5 +309,4 @@ fn highest_below(me: &Replica, regency: u8) -> Collect {
 }
 
 #[cfg(test)]
-#[path = "instance_tests.rs"]
 mod tests;

@@ -14,12 +14,16 @@
 //! *Properties.* Agreement per instance; no request is delivered twice; a block that satisfies a peer is never contradicted;
 //! from every state the correct replicas alone can finish what is open.
 
+mod blocks;
+mod key;
+mod state;
+mod sync;
+
 use mod_smart::quorum::View;
 
+use self::state::{Batch, CORRECT, LIAR, MAX, Replica, State, Step, enter, voters};
 use crate::explorer::Model;
 use crate::rules::Rules;
-use crate::windows_key;
-use crate::windows_state::{Batch, CORRECT, LIAR, MAX, Replica, State, Step, enter, voters};
 
 /// Instances `1..=instances` of three or four replicas, up to `alpha` of them open at a replica at a time.
 pub struct Windows {
@@ -89,7 +93,7 @@ impl Model for Windows {
     }
 
     fn key(&self, state: &State) -> State {
-        windows_key::key(self, state)
+        key::key(self, state)
     }
 
     fn is_honest(&self, step: Step) -> bool {
@@ -269,5 +273,4 @@ impl Windows {
 }
 
 #[cfg(test)]
-#[path = "windows_tests.rs"]
 mod tests;

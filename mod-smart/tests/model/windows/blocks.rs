@@ -8,7 +8,7 @@
 use mod_smart::quorum::Voters;
 
 use crate::windows::Windows;
-use crate::windows_state::{Batch, State, voters};
+use crate::windows::state::{Batch, State, voters};
 
 /// What a signature over a block covers: its number, its request, and its instance where the rule says so.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@
 
 use crate::rules::Rules;
 use crate::windows::Windows;
-use crate::windows_state::{Batch, Replica, State, voters};
-use crate::windows_sync::reported;
+use crate::windows::state::{Batch, Replica, State, voters};
+use crate::windows::sync::reported;
 
 /// The key of a state: a state again.
 pub fn key(model: &Windows, state: &State) -> State {

@@ -6,7 +6,7 @@ use mod_smart::ReplicaId;
 use mod_smart::quorum::Voters;
 
 use crate::windows::Windows;
-use crate::windows_state::{Batch, CORRECT, MAX, Replica, State, Step, voters};
+use crate::windows::state::{Batch, CORRECT, MAX, Replica, State, Step, voters};
 
 /// A certificate as a collect shows it: epoch and batch.
 type Shown = Option<(u8, Batch)>;
