@@ -1,25 +1,14 @@
 //! Running ahead of the decisions: the same blocks, earlier; and nothing left of what is taken back.
 
 use blockcutter::{Ahead, Command, CutBlock, Ordering, Output, command};
-use mod_smart::{
-    GroupId, InstanceId, Regency, Request, RequestId, Sealed, Sequence, SessionId, Signature, Signer, Tentative,
-};
+use mod_smart::{InstanceId, Regency, Tentative};
 
+use crate::keys::request;
 use crate::world::{FRONTEND, Genesis, bftch, blocks, envelope, next_config, opened, real_genesis};
-
-struct Unsigned;
-
-impl Signer for Unsigned {
-    fn sign(&self, _: &[u8]) -> Signature {
-        Signature([0; 64])
-    }
-}
 
 /// An instance that orders these commands.
 fn tentative(instance: u64, commands: &[Command]) -> Tentative {
-    let id = RequestId { client: FRONTEND, session: SessionId(1), sequence: Sequence(instance) };
-    let request = Request { id, body: command::encode(commands) }.seal(GroupId([1; 32]), &Unsigned);
-    let requests: Vec<Sealed<Request>> = vec![request];
+    let requests = vec![request(FRONTEND, 1, instance, command::encode(commands))];
     Tentative { instance: InstanceId(instance), regency: Regency(0), requests, skipped: 0 }
 }
 

@@ -5,6 +5,9 @@ mod admission;
 mod ahead;
 mod corpus;
 mod hand_over;
+#[allow(dead_code, reason = "only requests are sealed here")]
+#[path = "../../../mod-smart/tests/kit/keys.rs"]
+mod keys;
 mod levels;
 mod ordering;
 mod real_chain;

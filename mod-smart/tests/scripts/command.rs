@@ -5,7 +5,7 @@ use std::time::Duration;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{Limits, ReplicaId, View};
 
-use crate::keys::GROUP;
+use crate::kit::keys::GROUP;
 use crate::name::Name;
 use crate::node::CrashAt;
 

@@ -8,7 +8,8 @@
 
 mod command;
 mod golden;
-mod keys;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod name;
 mod node;
 mod notation;

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use bytes::Bytes;
-use mod_smart::{Client, FrontendId, Request, RequestId, Sealed, Sequence, SessionId};
+use mod_smart::{Client, FrontendId, Request, Sealed};
 
-use crate::keys::{GROUP, Key};
+use crate::kit::keys::request;
 
 /// The name of a request: a small letter comes from one client, a capital letter from another, a number from a third.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,9 +47,7 @@ impl Name {
             }
             Self::Number(number) => (3, number),
         };
-        let client = Client::Frontend(FrontendId([client; 32]));
-        let id = RequestId { client, session: SessionId(1), sequence: Sequence(number) };
-        Request { id, body: Bytes::from(self.to_string()) }.seal(GROUP, &Key(client))
+        request(Client::Frontend(FrontendId([client; 32])), 1, number, self.to_string())
     }
 }
 

@@ -1,33 +1,24 @@
-//! One replica with the simplest shell there is: a journal that is a list, checkpoints in a map, and an application that
-//! remembers what it was given.
-
-use std::collections::BTreeMap;
+//! One replica on the stage, with every action put into words.
 
 use bytes::Bytes;
-use mod_smart::checkpoint::{chunk, join_state};
 use mod_smart::limits::STATE_CHUNK_BYTES;
-use mod_smart::message::DecidedBatch;
-use mod_smart::record::Decided;
-use mod_smart::{
-    Action, Digest, Event, InstanceId, Limits, Manifest, Message, Recipients, Record, Recovered, Replica, ReplicaId,
-    Request, Restored, Sealed, StableCheckpoint, Statement, View,
-};
+use mod_smart::{Action, Digest, Event, Limits, Message, Recipients, Record, Replica, ReplicaId, Statement, View};
 
-use crate::keys::{GROUP, Key};
+use crate::kit::disk::Disk;
+use crate::kit::host::{self, Effect, digests, is_recipient};
 use crate::notation::Notation;
 
-/// A replica and what its shell keeps for it.
+/// A replica, its disk, and an application that remembers what it was given.
 #[derive(Debug)]
 pub struct Node {
     pub me: ReplicaId,
     pub replica: Option<Replica>,
-    pub journal: Vec<Record>,
     /// Every request delivered, in order.
     pub delivered: Vec<Digest>,
     /// Where the script wants it to crash.
     pub crash_at: Option<CrashAt>,
-    kept: BTreeMap<InstanceId, Kept>,
-    stable: Option<StableCheckpoint>,
+    view: View,
+    disk: Disk,
     /// How many chunks its state is to have: it is padded.
     chunks: usize,
 }
@@ -37,14 +28,6 @@ pub struct Node {
 pub enum CrashAt {
     After(String),
     Before(String),
-}
-
-/// A checkpoint on the disk.
-#[derive(Debug)]
-struct Kept {
-    sessions: Bytes,
-    application: Bytes,
-    manifest: Manifest,
 }
 
 /// What came of a list of actions.
@@ -62,8 +45,7 @@ impl Node {
     /// A replica at the beginning of its group's life.
     pub fn new(me: ReplicaId, view: &View, limits: &Limits, chunks: usize) -> Self {
         let replica = Some(Replica::new(me, view.clone(), limits.clone()));
-        let (kept, stable) = (BTreeMap::new(), None);
-        Self { me, replica, journal: Vec::new(), delivered: Vec::new(), crash_at: None, kept, stable, chunks }
+        Self { me, replica, delivered: Vec::new(), crash_at: None, view: view.clone(), disk: Disk::default(), chunks }
     }
 
     /// Does what the replica wants done, first to last.
@@ -71,11 +53,11 @@ impl Node {
         let mut done = Performed::default();
         let mut records = Vec::new();
         for action in actions {
-            if let Action::Persist(record) = action {
-                let name = notation.record(&record);
+            if let Action::Persist(record) = &action {
+                let name = notation.record(record);
                 let crash = self.crash_at.clone().filter(|at| name.starts_with(at.record()));
                 if !matches!(crash, Some(CrashAt::Before(_))) {
-                    self.journal.push(record);
+                    self.perform_one(action, &mut done, notation);
                     records.push(name);
                 }
                 if crash.is_some() {
@@ -95,78 +77,58 @@ impl Node {
     }
 
     fn perform_one(&mut self, action: Action, done: &mut Performed, notation: &mut Notation) {
-        match action {
-            Action::Persist(_) => unreachable!("performed by the caller"),
-            Action::Sign(to, statement) => {
-                self.check_durable(&statement);
-                self.send(to, statement.sign(GROUP, self.me, &Key::vote(self.me)), done, notation);
+        done.effects.extend(self.describe(&action, notation));
+        match &action {
+            Action::Deliver(decision) => self.delivered.extend(digests(&decision.requests)),
+            Action::InstallState { application, .. } => self.delivered = decode_digests(application),
+            Action::Sign(_, Statement::StopData(data)) => {
+                let is_durable = self.disk.journal.contains(&Record::Entered(data.regency));
+                assert!(is_durable, "{} signs before it is durable: {data:?}", self.me);
             }
-            Action::Send(to, message) => self.send(to, message, done, notation),
-            Action::Answer(_, digest, answer) => {
-                let answer = format!("{answer:?}").to_lowercase();
-                done.effects.push(format!("answer {}: {answer}", notation.request(digest)));
-            }
-            Action::Deliver(decision) => {
-                let digests: Vec<Digest> = decision.requests.iter().map(Sealed::<Request>::digest).collect();
-                let left_out =
-                    if decision.skipped > 0 { format!(", {} left out", decision.skipped) } else { String::new() };
-                let requests = notation.requests(&digests);
-                done.effects.push(format!("deliver i{} [{requests}]{left_out}", decision.instance));
-                self.delivered.extend(digests);
-            }
-            Action::DeliverTentatively(tentative) => {
-                let digests: Vec<Digest> = tentative.requests.iter().map(Sealed::<Request>::digest).collect();
-                let requests = notation.requests(&digests);
-                done.effects.push(format!("deliver i{} [{requests}] tentatively", tentative.instance));
-            }
-            Action::Retract => done.effects.push("take back what is tentative".to_owned()),
-            Action::SendDecisions { to, from } => {
-                let decisions = self.read_decisions(from);
-                if !decisions.is_empty() {
-                    self.send(Recipients::One(to), Message::Decisions(decisions), done, notation);
-                }
-            }
-            Action::TakeCheckpoint { instance, sessions } => self.take_checkpoint(instance, sessions, done),
-            Action::KeepStable(checkpoint) => {
-                done.effects.push(format!("keep the certificate of checkpoint i{}", checkpoint.instance()));
-                self.stable = Some(checkpoint);
-            }
-            Action::Truncate(mark) => {
-                let at = self.journal.iter().position(|record| *record == Record::Mark(mark));
-                let dropped = at.map_or(0, |at| self.journal.drain(..at).count());
-                done.effects.push(format!("forget the {dropped} records before MARK i{mark}"));
-            }
-            Action::SendChunk { to, instance, index } => {
-                let state = self.kept.get(&instance).map(|kept| join_state(&kept.sessions, &kept.application));
-                if let Some(bytes) = state.and_then(|state| chunk(&state, index)) {
-                    self.send(Recipients::One(to), Message::Chunk(instance, index, bytes), done, notation);
-                }
-            }
-            Action::InstallState { checkpoint, sessions, application } => {
-                let (instance, state) = (checkpoint.instance(), notation.state(checkpoint.digest()));
-                done.effects.push(format!("install the state {state} after i{instance}"));
-                self.delivered = decode_digests(&application);
-                self.keep(instance, sessions, application);
-                self.stable = Some(checkpoint);
-                done.own.push(Event::StateInstalled(instance));
-            }
-            Action::Report(report) => done.effects.push(format!("report {}: {}", report.replica, report.kind)),
+            _ => {}
+        }
+        let snapshot = || encode_digests(&self.delivered, self.chunks);
+        match host::perform(self.me, &self.view, &mut self.disk, action, snapshot) {
+            Some(Effect::Send(to, message)) => self.send(to, message, done, notation),
+            Some(Effect::Save(checkpoint, certificate)) => done.own.push(self.disk.save(checkpoint, certificate)),
+            None => {}
         }
     }
 
-    /// The journal is a barrier: what is signed stands in it before.
-    fn check_durable(&self, statement: &Statement) {
-        let record = match statement {
-            Statement::Vote(vote) => Record::Voted(*vote),
-            Statement::Checkpoint(vote) => Record::Checkpointed(*vote),
-            Statement::StopData(data) => Record::Entered(data.regency),
-        };
-        assert!(self.journal.contains(&record), "{} signs before it is durable: {statement:?}", self.me);
+    /// The words for an action. Records and messages are described where they are written or sent.
+    fn describe(&self, action: &Action, notation: &mut Notation) -> Option<String> {
+        Some(match action {
+            Action::Answer(_, digest, answer) => {
+                format!("answer {}: {}", notation.request(*digest), format!("{answer:?}").to_lowercase())
+            }
+            Action::Deliver(decision) => {
+                let left_out =
+                    if decision.skipped > 0 { format!(", {} left out", decision.skipped) } else { String::new() };
+                let requests = notation.requests(&digests(&decision.requests));
+                format!("deliver i{} [{requests}]{left_out}", decision.instance)
+            }
+            Action::DeliverTentatively(tentative) => {
+                let requests = notation.requests(&digests(&tentative.requests));
+                format!("deliver i{} [{requests}] tentatively", tentative.instance)
+            }
+            Action::Retract => "take back what is tentative".to_owned(),
+            Action::TakeCheckpoint { instance, .. } => format!("take a checkpoint after i{instance}"),
+            Action::KeepStable(checkpoint) => format!("keep the certificate of checkpoint i{}", checkpoint.instance()),
+            Action::Truncate(mark) => {
+                let dropped = self.disk.journal.iter().position(|record| *record == Record::Mark(*mark))?;
+                format!("forget the {dropped} records before MARK i{mark}")
+            }
+            Action::InstallState { checkpoint, .. } => {
+                format!("install the state {} after i{}", notation.state(checkpoint.digest()), checkpoint.instance())
+            }
+            Action::Report(report) => format!("report {}: {}", report.replica, report.kind),
+            _ => return None,
+        })
     }
 
     fn send(&self, to: Recipients, message: Message, done: &mut Performed, notation: &mut Notation) {
         let name = notation.message(&message);
-        if to == Recipients::All || to == Recipients::One(self.me) {
+        if is_recipient(to, self.me, self.me) {
             done.own.push(Event::Message(message.clone().loop_back(self.me)));
         }
         if !matches!(message, Message::Status(_)) {
@@ -176,23 +138,6 @@ impl Node {
         done.sent.push((to, message));
     }
 
-    fn take_checkpoint(&mut self, instance: InstanceId, sessions: Bytes, done: &mut Performed) {
-        let application = encode_digests(&self.delivered, self.chunks);
-        let manifest = self.keep(instance, sessions, application);
-        done.effects.push(format!("take a checkpoint after i{instance}"));
-        done.own.push(Event::CheckpointTaken { instance, manifest });
-    }
-
-    /// The newest two checkpoints stay on the disk.
-    fn keep(&mut self, instance: InstanceId, sessions: Bytes, application: Bytes) -> Manifest {
-        let manifest = Manifest::of(&join_state(&sessions, &application)).expect("a small state");
-        self.kept.insert(instance, Kept { sessions, application, manifest: manifest.clone() });
-        while self.kept.len() > 2 {
-            self.kept.pop_first();
-        }
-        manifest
-    }
-
     /// Stops where it is: what is not in the journal or in a checkpoint is lost.
     pub fn crash(&mut self) {
         self.replica = None;
@@ -200,56 +145,25 @@ impl Node {
     }
 
     /// Starts again from what the disk holds. The replica says again what it had said, in the actions returned.
-    pub fn restart(&mut self, view: &View, limits: &Limits) -> Vec<Action> {
-        let newest = self.kept.last_key_value();
-        self.delivered = newest.map_or(Vec::new(), |(_, kept)| decode_digests(&kept.application));
-        let restored = newest.map(|(instance, kept)| Restored {
-            instance: *instance,
-            sessions: kept.sessions.clone(),
-            manifest: kept.manifest.clone(),
-            stable: self.stable.clone(),
-            older: self.kept.range(..*instance).map(|(at, older)| (*at, older.manifest.clone())).collect(),
-        });
-        let mut recovered =
-            Recovered::new(self.me, view.clone(), limits.clone(), restored).expect("a readable checkpoint");
-        for record in &self.journal {
-            let mut again = Vec::new();
-            let record = Record::decode(record.encode()).expect("a record survives its bytes");
-            recovered.replay(record, &mut again).expect("a journal that fits");
-            for action in again {
-                if let Action::Deliver(decision) = action {
-                    self.delivered.extend(decision.requests.iter().map(Sealed::<Request>::digest));
-                }
+    pub fn restart(&mut self, limits: &Limits) -> Vec<Action> {
+        self.disk.check_encoding();
+        self.delivered = self.disk.newest().map_or(Vec::new(), |newest| decode_digests(&newest.application));
+        let (mut replayed, mut said) = (Vec::new(), Vec::new());
+        self.replica = Some(self.disk.recover(self.me, &self.view, limits, &mut replayed).finish(&mut said));
+        for action in replayed {
+            if let Action::Deliver(decision) = action {
+                self.delivered.extend(digests(&decision.requests));
             }
         }
-        let mut said = Vec::new();
-        self.replica = Some(recovered.finish(&mut said));
         said
     }
 
     /// Starts again with an empty disk: it knows nothing of what it may have said.
-    pub fn restart_empty(&mut self, view: &View, limits: &Limits, nonce: u64) -> Vec<Action> {
-        *self = Self::new(self.me, view, limits, self.chunks);
-        let recovered = Recovered::new(self.me, view.clone(), limits.clone(), None).expect("nothing to read");
+    pub fn restart_empty(&mut self, limits: &Limits, nonce: u64) -> Vec<Action> {
+        *self = Self::new(self.me, &self.view, limits, self.chunks);
         let mut said = Vec::new();
-        self.replica = Some(recovered.finish_silent(nonce, &mut said));
+        self.replica = Some(self.disk.recover(self.me, &self.view, limits, &mut said).finish_silent(nonce, &mut said));
         said
-    }
-
-    fn read_decisions(&self, from: InstanceId) -> Vec<DecidedBatch> {
-        let mut bodies: BTreeMap<Digest, &Sealed<Request>> = BTreeMap::new();
-        let mut decisions = Vec::new();
-        for record in &self.journal {
-            match record {
-                Record::Body(request) => drop(bodies.insert(request.digest(), request)),
-                Record::Decided(decided) if decided.proof.instance().0 == from.0 + decisions.len() as u64 => {
-                    let Some(requests) = requests_of(decided, &bodies) else { return decisions };
-                    decisions.push(DecidedBatch { proof: decided.proof.clone(), requests });
-                }
-                _ => {}
-            }
-        }
-        decisions
     }
 }
 
@@ -259,10 +173,6 @@ impl CrashAt {
             Self::After(record) | Self::Before(record) => record,
         }
     }
-}
-
-fn requests_of(decided: &Decided, bodies: &BTreeMap<Digest, &Sealed<Request>>) -> Option<Vec<Sealed<Request>>> {
-    decided.requests.iter().map(|digest| bodies.get(digest).map(|request| (*request).clone())).collect()
 }
 
 /// Zeros fill what is left of the last chunk but one, so that a state has as many as wanted.

@@ -12,12 +12,13 @@ use mod_smart::checkpoint::CheckpointVote;
 use mod_smart::message::Propose;
 use mod_smart::synchronization::Claim;
 use mod_smart::{
-    Action, Digest, Epoch, Event, Evidence, InstanceId, Limits, Message, Recipients, Regency, Replica, ReplicaId,
-    Request, Sealed, StopData, Sync, Time, View,
+    Action, Digest, Epoch, Event, Evidence, InstanceId, Limits, Message, Regency, Replica, ReplicaId, Request, Sealed,
+    StopData, Sync, Time, View,
 };
 
 use crate::command::{Command, Filter, Links, Speech};
-use crate::keys::{GROUP, Key, Keys};
+use crate::kit::host::is_recipient;
+use crate::kit::keys::{GROUP, Key, Keys};
 use crate::name::Name;
 use crate::node::Node;
 use crate::notation::{Notation, replicas};
@@ -202,10 +203,8 @@ impl Stage {
         let done = self.nodes[who.index()].perform(actions, &mut self.notation);
         for (to, message) in done.sent {
             let parcel = Parcel { name: self.notation.message(&message), bytes: message.encode() };
-            for peer in self.view.replicas().filter(|peer| *peer != who) {
-                if matches!(to, Recipients::All | Recipients::Others) || to == Recipients::One(peer) {
-                    self.post(who, peer, parcel.clone());
-                }
+            for peer in self.view.replicas().filter(|peer| *peer != who && is_recipient(to, who, *peer)) {
+                self.post(who, peer, parcel.clone());
             }
         }
         let mut cause = |event: &Event| match event {
@@ -229,16 +228,13 @@ impl Stage {
     }
 
     fn restart(&mut self, who: ReplicaId) {
-        let (view, limits) = (self.view.clone(), self.limits.clone());
-        let said = self.node(who).restart(&view, &limits);
+        let said = self.nodes[who.index()].restart(&self.limits);
         self.start(who, ("restart", String::new()), said);
     }
 
     fn wipe(&mut self, who: ReplicaId) {
-        let (view, limits) = (self.view.clone(), self.limits.clone());
         self.wiped += 1;
-        let nonce = self.wiped;
-        let said = self.node(who).restart_empty(&view, &limits, nonce);
+        let said = self.nodes[who.index()].restart_empty(&self.limits, self.wiped);
         self.start(who, ("restart", "with an empty disk".to_owned()), said);
     }
 

@@ -40,7 +40,8 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, missing_docs)]
 
-mod keys;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod regencies;
 mod schedule;
 mod witness;
@@ -50,6 +51,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::kit::keys::GROUP;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{ReplicaId, View};
 use regencies::Regencies;
@@ -67,7 +69,7 @@ const WORKERS: usize = 2;
 
 /// Four replicas as they are by default, these of them there twice.
 fn four(twins: impl IntoIterator<Item = u16>) -> Group {
-    let view = View::flat(keys::GROUP, 4).unwrap();
+    let view = View::flat(GROUP, 4).unwrap();
     Group { view, window: 1, is_tentative: false, twins: twins.into_iter().map(ReplicaId).collect() }
 }
 
@@ -120,7 +122,7 @@ fn two_twinned_replicas_of_four_divide_the_others_in_one_round() {
 fn settings() -> Vec<(&'static str, Group, Vec<u16>)> {
     let weighted = |delta| {
         let heavy = [0, 1].map(ReplicaId).into_iter().collect();
-        View::weighted(keys::GROUP, 1, delta, heavy).unwrap()
+        View::weighted(GROUP, 1, delta, heavy).unwrap()
     };
     let foretelling = Group { is_tentative: true, ..four([]) };
     let wide = |group: &Group| Group { window: 3, ..group.clone() };
@@ -152,10 +154,10 @@ fn in_every_schedule_of_two_rounds_no_twin_makes_a_block_final_that_is_not_decid
 #[test]
 fn in_every_schedule_of_three_regencies_with_a_window_of_two_what_one_process_alone_knows_stands() {
     let of = |view, twins| Group { view, window: 2, ..four(twins) };
-    let three = Regencies::all(of(View::flat(keys::GROUP, 3).unwrap(), vec![]), rounds(3));
+    let three = Regencies::all(of(View::flat(GROUP, 3).unwrap(), vec![]), rounds(3));
     let mut spaces = vec![("three replicas".to_owned(), three)];
     for place in PLACES {
-        let group = of(View::flat(keys::GROUP, 4).unwrap(), vec![place]);
+        let group = of(View::flat(GROUP, 4).unwrap(), vec![place]);
         let space = match std::env::var_os(ROUNDS_WANTED) {
             None => Regencies::of_kinds(group, &[VoteKind::Write, VoteKind::Accept]),
             Some(_) => Regencies::all(group, rounds(3)),
@@ -171,9 +173,9 @@ fn in_every_schedule_of_three_regencies_with_a_window_of_two_what_one_process_al
 }
 
 fn crash_only() -> Vec<(&'static str, Group, u32)> {
-    let of = |n| Group { view: View::crash_only(keys::GROUP, n).unwrap(), ..four([]) };
+    let of = |n| Group { view: View::crash_only(GROUP, n).unwrap(), ..four([]) };
     let heavy = std::iter::once(ReplicaId(0)).collect();
-    let weighted = View::crash_only_weighted(keys::GROUP, 1, 1, heavy).unwrap();
+    let weighted = View::crash_only_weighted(GROUP, 1, 1, heavy).unwrap();
     vec![
         ("three replicas", of(3), 2),
         ("three replicas, a window of three", Group { window: 3, ..of(3) }, 2),

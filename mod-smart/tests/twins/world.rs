@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use mod_smart::certificate::VoteKind;
-use mod_smart::message::DecidedBatch;
 use mod_smart::{
-    Action, Client, Digest, Event, FrontendId, InstanceId, Limits, Message, Recipients, Record, Recovered, Regency,
-    Replica, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, View,
+    Action, Client, Event, FrontendId, Limits, Message, Recipients, Record, Regency, Replica, ReplicaId, Sealed, Time,
+    View,
 };
 
-use crate::keys::{GROUP, Key, Keys};
+use crate::kit::disk::Disk;
+use crate::kit::host::{self, Effect, is_recipient};
+use crate::kit::keys::{Keys, request};
 use crate::schedule::{Ending, Group, Length, Partition, Schedule};
 use crate::witness::{Conflicts, Foretold, Violation, Witness};
 
@@ -106,7 +106,6 @@ struct World {
     processes: Vec<Process>,
     queue: BTreeMap<(Time, u64), Parcel>,
     sent: u64,
-    bodies: BTreeMap<Digest, Sealed<Request>>,
     /// Votes of this kind reach this process alone, see [`Length::Regency`].
     heard: Option<(usize, VoteKind)>,
     witness: Witness,
@@ -119,8 +118,7 @@ struct Process {
     due: Time,
     side: u8,
     is_removed: bool,
-    /// What is durable.
-    journal: Vec<Record>,
+    disk: Disk,
 }
 
 struct Parcel {
@@ -145,7 +143,7 @@ impl World {
             due: Time(0),
             side: 0,
             is_removed: false,
-            journal: Vec::new(),
+            disk: Disk::default(),
         };
         Self {
             processes: ids.iter().map(process).collect(),
@@ -155,7 +153,6 @@ impl World {
             now: Time(0),
             queue: BTreeMap::new(),
             sent: 0,
-            bodies: BTreeMap::new(),
             heard: None,
         }
     }
@@ -185,14 +182,9 @@ impl World {
     /// A process loses its memory, and begins again with what was durable. Messages to it that are on their way arrive.
     fn restart(&mut self, at: usize) {
         let process = &mut self.processes[at];
-        let recovered = Recovered::new(process.id, self.view.clone(), self.limits.clone(), None);
-        let mut recovered = recovered.expect("there is no checkpoint to be unreadable");
         self.witness.restarts(at);
         let mut actions = Vec::new();
-        for record in process.journal.clone() {
-            recovered.replay(record, &mut actions).expect("what was written is read");
-        }
-        process.replica = recovered.finish(&mut actions);
+        process.replica = process.disk.recover(process.id, &self.view, &self.limits, &mut actions).finish(&mut actions);
         process.due = process.replica.deadline();
         for action in actions {
             self.perform(at, action);
@@ -210,15 +202,12 @@ impl World {
     /// have different batches to propose.
     fn submit(&mut self, round: u64) {
         let each = self.limits.instances_open_max;
-        ((round - 1) * each + 1..=round * each).for_each(|sequence| self.submit_one(Sequence(sequence)));
+        ((round - 1) * each + 1..=round * each).for_each(|sequence| self.submit_one(sequence));
     }
 
-    fn submit_one(&mut self, sequence: Sequence) {
+    fn submit_one(&mut self, sequence: u64) {
         for side in 0..2 {
-            let client = Client::Frontend(FrontendId([side + 1; 32]));
-            let id = RequestId { client, session: SessionId(1), sequence };
-            let request = Request { id, body: Bytes::new() }.seal(GROUP, &Key(client));
-            self.bodies.insert(request.digest(), request.clone());
+            let request = request(Client::Frontend(FrontendId([side + 1; 32])), 1, sequence, "");
             for to in 0..self.processes.len() {
                 if self.processes[to].side == side && !self.processes[to].is_removed {
                     self.handle(to, Event::Request(request.clone()));
@@ -286,61 +275,31 @@ impl World {
     }
 
     fn perform(&mut self, at: usize, action: Action) {
-        match action {
-            Action::Persist(record) => {
-                if let Record::Body(request) = &record {
-                    self.witness.holds(at, request.digest());
-                }
-                self.processes[at].journal.push(record);
-            }
-            Action::Answer(..) => {}
-            Action::Sign(to, statement) => {
-                self.witness.signs(at, &statement);
-                let id = self.processes[at].id;
-                self.send(at, to, statement.sign(GROUP, id, &Key(Client::Replica(id))));
-            }
-            Action::Send(to, message) => {
-                match &message {
-                    Message::Propose(propose) => self.witness.proposes(at, propose),
-                    Message::Stop(regency) => self.witness.wants(*regency),
-                    _ => {}
-                }
-                self.send(at, to, message);
-            }
-            Action::Deliver(decision) => {
-                decision.proof.verify(&self.view, &Keys).expect("a decision has its proof");
-                self.witness.delivers(at, &decision);
-            }
-            Action::DeliverTentatively(tentative) => self.witness.foretells(at, &tentative),
+        match &action {
+            Action::Persist(Record::Body(request)) => self.witness.holds(at, request.digest()),
+            Action::Sign(_, statement) => self.witness.signs(at, statement),
+            Action::Send(_, Message::Propose(propose)) => self.witness.proposes(at, propose),
+            Action::Send(_, Message::Stop(regency)) => self.witness.wants(*regency),
+            Action::Deliver(decision) => self.witness.delivers(at, decision),
+            Action::DeliverTentatively(tentative) => self.witness.foretells(at, tentative),
             Action::Retract => self.witness.retracts(at),
-            Action::SendDecisions { to, from } => {
-                let decisions = self.read_log(at, from);
-                self.send(at, Recipients::One(to), Message::Decisions(decisions));
-            }
-            Action::Report(report) => self.witness.reports(at, report),
+            Action::Report(report) => self.witness.reports(at, *report),
+            Action::Persist(_) | Action::Send(..) | Action::Answer(..) | Action::SendDecisions { .. } => {}
             action => panic!("no schedule is long enough for a checkpoint: {action:?}"),
         }
-    }
-
-    fn read_log(&self, at: usize, from: InstanceId) -> Vec<DecidedBatch> {
-        let body = |digest: &Digest| self.bodies[digest].clone();
-        let decision = |record: &Record| match record {
-            Record::Decided(decided) if decided.proof.instance() >= from => {
-                let requests = decided.requests.iter().map(body).collect();
-                Some(DecidedBatch { proof: decided.proof.clone(), requests })
-            }
-            _ => None,
-        };
-        self.processes[at].journal.iter().filter_map(decision).collect()
+        let Process { id, disk, .. } = &mut self.processes[at];
+        if let Some(Effect::Send(to, message)) = host::perform(*id, &self.view, disk, action, Default::default) {
+            self.send(at, to, message);
+        }
     }
 
     fn send(&mut self, from: usize, to: Recipients, message: Message) {
         let me = self.processes[from].id;
-        if to == Recipients::All || to == Recipients::One(me) {
+        if is_recipient(to, me, me) {
             let message = Rc::new(message.clone().loop_back(me));
             self.post(Duration::ZERO, Parcel { from, to: from, message });
         }
-        let is_meant = |id: ReplicaId| id != me && (!matches!(to, Recipients::One(_)) || to == Recipients::One(id));
+        let is_meant = |id: ReplicaId| id != me && is_recipient(to, me, id);
         let mut opened = None;
         for to in 0..self.processes.len() {
             if !is_meant(self.processes[to].id) || !self.is_linked(from, to) || self.is_lost(to, &message) {

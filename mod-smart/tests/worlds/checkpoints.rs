@@ -4,27 +4,17 @@ use std::time::Duration;
 
 use mod_smart::action::MisbehaviourKind;
 use mod_smart::checkpoint::CheckpointVote;
-use mod_smart::{Client, Digest, InstanceId, Limits, Message, Record, ReplicaId, View};
+use mod_smart::{Digest, InstanceId, Limits, Message, Record, ReplicaId, View};
 
-use crate::world::{GROUP, Name, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Key, Keys, Packet, SECOND, World, load};
 
 fn world(n: usize, seed: u64) -> World {
     let limits = Limits { batch_requests_max: 2, checkpoint_interval: 5, ..Limits::default() };
     World::new(View::flat(GROUP, n).unwrap(), limits, seed)
 }
 
-/// Sends so many requests to all that run, in a steady flow.
-fn load(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(Duration::from_millis(4));
-    }
-}
-
 fn stable(world: &World, node: u16) -> InstanceId {
-    world.node(node).checkpoints.stable.as_ref().map(mod_smart::StableCheckpoint::instance).unwrap_or_default()
+    world.node(node).disk.stable.as_ref().map(mod_smart::StableCheckpoint::instance).unwrap_or_default()
 }
 
 #[test]
@@ -37,8 +27,8 @@ fn a_quorum_of_equal_digests_is_a_stable_checkpoint_and_the_journal_is_cut_behin
         let delivered = world.replica(node).delivered();
         assert!(delivered.0 >= 60, "enough for a dozen checkpoints");
         assert_eq!(stable(&world, node), InstanceId(delivered.0 / 5 * 5));
-        world.node(node).checkpoints.stable.as_ref().unwrap().verify(&world.view, &crate::world::Names).unwrap();
-        let decided: Vec<u64> = world.node(node).journal.iter().filter_map(decided_instance).collect();
+        world.node(node).disk.stable.as_ref().unwrap().verify(&world.view, &Keys).unwrap();
+        let decided: Vec<u64> = world.node(node).disk.journal.iter().filter_map(decided_instance).collect();
         assert!(decided[0] > stable(&world, node).0 - 15, "two intervals of decisions stay, not {decided:?}");
         assert!(world.node(node).reports.is_empty());
     }
@@ -89,7 +79,7 @@ fn a_body_that_waits_through_many_checkpoints_is_still_there_after_a_crash() {
     // Nobody is offered it: what replica 3 says does not arrive, but it hears everything.
     world.cut = (0..3).map(|peer| (ReplicaId(3), ReplicaId(peer))).collect();
     load(&mut world, 1..=120);
-    let journal = &world.node(3).journal;
+    let journal = &world.node(3).disk.journal;
     assert!(decided_instance_first(journal) > 30, "the journal was cut far behind its first record");
     assert!(journal.contains(&Record::Body(late.clone())), "it was written again behind the marks");
     world.crash(3);
@@ -112,7 +102,7 @@ fn the_regency_survives_a_journal_that_was_cut_and_a_restart_of_all() {
     load(&mut world, 21..=150);
     for node in 1..4 {
         let synced = |record: &Record| matches!(record, Record::Synced(sync) if sync.regency == regency);
-        assert!(world.node(node).journal.iter().any(synced), "the SYNC is written again behind each mark");
+        assert!(world.node(node).disk.journal.iter().any(synced), "the SYNC is written again behind each mark");
         world.crash(node);
     }
     (0..4).for_each(|node| world.restart(node));
@@ -142,7 +132,7 @@ fn a_replica_with_another_state_is_named_by_the_others_and_by_itself() {
         assert!(stable(&world, node).0 > 0, "the others agree without it");
     }
     let first = |record: &Record| decided_instance(record) == Some(1);
-    assert!(world.node(2).journal.iter().any(first), "a state that nobody shares replaces no journal");
+    assert!(world.node(2).disk.journal.iter().any(first), "a state that nobody shares replaces no journal");
 }
 
 #[test]
@@ -194,7 +184,7 @@ fn a_liar_cannot_fill_the_memory_with_checkpoint_votes_nor_vote_twice() {
     let vote = |instance: u64, digest: u8| {
         let vote = CheckpointVote { instance: InstanceId(instance), digest: Digest([digest; 32]) };
         let liar = ReplicaId(3);
-        Message::Checkpoint(vote.sign(GROUP, liar, &Name(Client::Replica(liar)))).encode()
+        Message::Checkpoint(vote.sign(GROUP, liar, &Key::vote(liar))).encode()
     };
     for at in 1..=1000 {
         world.post(ReplicaId(0), Packet::Bytes(ReplicaId(3), vote(at * 5, 1)));
@@ -230,6 +220,6 @@ fn a_replica_whose_shell_skips_checkpoints_recovers_from_an_older_one() {
     world.check_safety();
     world.check_promises();
     assert_eq!(world.delivered(1).len(), 180);
-    let first = decided_instance_first(&world.node(1).journal);
+    let first = decided_instance_first(&world.node(1).disk.journal);
     assert!(first > stable(&world, 1).0 - 15, "and cuts its journal again");
 }

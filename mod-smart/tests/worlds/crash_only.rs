@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
-use mod_smart::{Client, Digest, Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
+use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Name, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Key, Packet, SECOND, World, check_all_delivered, check_no_reports, submit};
 
 fn views() -> Vec<View> {
     let weighted =
@@ -18,19 +16,9 @@ fn views() -> Vec<View> {
     views
 }
 
-fn submit(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-    }
-}
-
 fn check(world: &World, requests: usize) {
-    world.check_safety();
-    world.check_promises();
-    for (node, state) in (0..).zip(&world.nodes) {
-        assert!(state.replica.is_none() || world.delivered(node).len() == requests, "{:?}: {node}", world.view);
-        assert!(state.reports.is_empty(), "{:?}", state.reports);
-    }
+    check_all_delivered(world, requests);
+    check_no_reports(world);
 }
 
 #[test]
@@ -44,7 +32,7 @@ fn a_majority_decides_without_a_single_write() {
         world.run(SECOND);
         check(&world, 30);
         let is_write = |record: &Record| matches!(record, Record::Voted(Vote { kind: VoteKind::Write, .. }));
-        assert!(!world.nodes.iter().any(|node| node.journal.iter().any(is_write)));
+        assert!(!world.nodes.iter().any(|node| node.disk.journal.iter().any(is_write)));
     }
 }
 
@@ -155,11 +143,11 @@ fn a_write_counts_for_nothing() {
     let digest = Digest::of_batch(&[World::request(1, 1).digest()]);
     for voter in [0, 2].map(ReplicaId) {
         let vote = Vote { kind: VoteKind::Write, instance: InstanceId(1), epoch: Epoch(0), digest };
-        let signed = vote.sign(GROUP, voter, &Name(Client::Replica(voter)));
+        let signed = vote.sign(GROUP, voter, &Key::vote(voter));
         world.post(ReplicaId(1), Packet::Bytes(voter, Message::Vote(signed).encode()));
     }
     world.run(Duration::from_millis(50));
-    assert!(world.node(1).journal.is_empty());
+    assert!(world.node(1).disk.journal.is_empty());
 }
 
 /// A replica of another fault model is none of this group; but if its proposal came here, its bodies would still be needed.
@@ -171,10 +159,10 @@ fn nothing_is_accepted_before_its_bodies_are_durable() {
     let propose = Propose { instance: InstanceId(1), epoch: Epoch(0), requests };
     world.post(ReplicaId(1), Packet::Bytes(ReplicaId(0), Message::Propose(propose).encode()));
     world.run(Duration::from_millis(50));
-    assert!(world.node(1).journal.is_empty());
+    assert!(world.node(1).disk.journal.is_empty());
     world.submit_to(&World::request(1, 1), [1]);
     world.run(Duration::from_millis(50));
-    let kinds: Vec<&str> = world.node(1).journal.iter().map(kind).collect();
+    let kinds: Vec<&str> = world.node(1).disk.journal.iter().map(kind).collect();
     assert_eq!(kinds, ["body", "proposal", "certificate", "ACCEPT"]);
 }
 

@@ -4,33 +4,12 @@ use std::time::Duration;
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
-use mod_smart::{Client, Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View};
+use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Name, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Key, SECOND, World, check_all_delivered, load, regency};
 
 fn limits() -> Limits {
     Limits { batch_requests_max: 2, checkpoint_interval: 10, ..Limits::default() }
-}
-
-fn load(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(Duration::from_millis(4));
-    }
-}
-
-fn regency(world: &World, node: u16) -> Regency {
-    world.replica(node).regency()
-}
-
-fn check_all_delivered(world: &World, requests: usize) {
-    world.check_safety();
-    world.check_promises();
-    for (node, state) in (0..).zip(&world.nodes) {
-        assert!(state.replica.is_none() || world.delivered(node).len() == requests, "replica {node}");
-    }
 }
 
 #[test]
@@ -146,7 +125,7 @@ fn vote_first(message: Message) -> Option<Message> {
     let Message::Probe(_) = message else { return Some(message) };
     let (instance, epoch, digest) = (InstanceId(1), Epoch(0), Digest([7; 32]));
     let vote = Vote { kind: VoteKind::Write, instance, epoch, digest };
-    Some(Message::Vote(vote.sign(GROUP, ReplicaId(3), &Name(Client::Replica(ReplicaId(3))))))
+    Some(Message::Vote(vote.sign(GROUP, ReplicaId(3), &Key::vote(ReplicaId(3)))))
 }
 
 /// Proposes instead of asking, in the regency that it leads.

@@ -5,28 +5,21 @@ use std::time::Duration;
 use mod_smart::replica::StopReason;
 use mod_smart::{Event, Limits, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, SECOND, World, check_all_delivered, check_no_reports, load_every};
 
 fn limits(alpha: u64) -> Limits {
     Limits { instances_open_max: alpha, batch_requests_max: 2, ..Limits::default() }
 }
 
 fn load(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(Duration::from_millis(1));
-    }
+    load_every(world, sequences, Duration::from_millis(1));
 }
 
 fn check(world: &World, regency: u64, requests: usize) {
-    world.check_safety();
-    world.check_promises();
-    for (node, state) in (0..).zip(&world.nodes) {
+    check_all_delivered(world, requests);
+    check_no_reports(world);
+    for node in 0..world.view.n() as u16 {
         assert_eq!(world.replica(node).regency(), Regency(regency), "replica {node}");
-        assert_eq!(world.delivered(node).len(), requests, "replica {node}");
-        assert!(state.reports.is_empty(), "{:?}", state.reports);
     }
 }
 

@@ -5,6 +5,8 @@ mod checkpoints;
 mod crash_only;
 mod founding;
 mod hand_over;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod normal_phase;
 mod readmission;
 mod regency_change;

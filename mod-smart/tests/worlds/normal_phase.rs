@@ -7,13 +7,9 @@ use mod_smart::action::MisbehaviourKind;
 use mod_smart::certificate::{SignedVote, Vote, VoteKind};
 use mod_smart::limits::SESSIONS_MAX;
 use mod_smart::message::Propose;
-use mod_smart::{
-    Answer, Client, Digest, Epoch, Event, InstanceId, Limits, Message, Record, Reject, ReplicaId, Sealed, View,
-};
+use mod_smart::{Answer, Digest, Epoch, Event, InstanceId, Limits, Message, Record, Reject, ReplicaId, Sealed, View};
 
-use crate::world::{GROUP, Name, Names, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Key, Keys, Packet, SECOND, World};
 
 #[test]
 fn every_request_is_delivered_once_and_in_one_order() {
@@ -63,7 +59,7 @@ fn bodies_that_only_the_leader_has_are_fetched_before_anyone_writes() {
     world.run(Duration::from_millis(300));
     for node in 0..4 {
         assert_eq!(world.delivered(node).len(), 1);
-        let journal = &world.nodes[usize::from(node)].journal;
+        let journal = &world.nodes[usize::from(node)].disk.journal;
         let body = journal.iter().position(|record| matches!(record, Record::Body(_))).unwrap();
         let write = |record: &Record| matches!(record, Record::Voted(vote) if vote.kind == VoteKind::Write);
         assert!(journal.iter().position(write).is_none_or(|at| body < at), "the body is durable before the WRITE");
@@ -146,7 +142,8 @@ fn a_restarted_leader_makes_no_other_proposal() {
     world.check_safety();
     assert_eq!(world.delivered(1)[0], World::request(1, 1).digest(), "what it proposed before the crash");
     assert_eq!(world.delivered(1).len(), 2);
-    let proposals = world.nodes[0].journal.iter().filter(|r| matches!(r, Record::Proposed(p) if p.instance.0 == 1));
+    let proposals =
+        world.nodes[0].disk.journal.iter().filter(|r| matches!(r, Record::Proposed(p) if p.instance.0 == 1));
     assert_eq!(proposals.count(), 1);
 }
 
@@ -158,7 +155,7 @@ fn a_leader_that_crashed_between_its_proposal_and_its_vote_votes_after_the_resta
     world.submit_to(&World::request(1, 1), [0, 1, 2]);
     world.run(Duration::from_millis(20));
     world.crash(0);
-    let journal = &mut world.nodes[0].journal;
+    let journal = &mut world.nodes[0].disk.journal;
     let proposed = journal.iter().position(|record| matches!(record, Record::Proposed(_))).unwrap();
     journal.truncate(proposed + 1);
     world.cut.clear();
@@ -179,7 +176,7 @@ fn a_body_of_an_unknown_client_does_not_spoil_the_others() {
     };
     let view = View::flat(GROUP, 4).unwrap();
     let bytes = Message::Bodies(vec![forged, World::request(1, 1)]).encode();
-    let opened = Sealed::<Message>::open(bytes, ReplicaId(2), &view, &Names).unwrap();
+    let opened = Sealed::<Message>::open(bytes, ReplicaId(2), &view, &Keys).unwrap();
     assert_eq!(*opened.value(), Message::Bodies(vec![World::request(1, 1)]));
 }
 
@@ -226,7 +223,7 @@ fn proposals_that_no_correct_leader_makes_get_no_vote() {
         world.post(ReplicaId(1), Packet::Bytes(from, Message::Propose(propose).encode()));
         world.run(Duration::from_millis(100));
         assert_eq!(world.nodes[1].reports.first().map(|r| (r.replica, r.kind)), Some((from, expected)));
-        assert!(!world.nodes[1].journal.iter().any(|record| matches!(record, Record::Voted(_))));
+        assert!(!world.nodes[1].disk.journal.iter().any(|record| matches!(record, Record::Voted(_))));
     }
 }
 
@@ -242,7 +239,7 @@ fn a_leader_answers_for_its_batch_only_beside_what_it_could_know() {
         ahead.crash(away);
         ahead.submit(&request);
         ahead.run(SECOND * 3);
-        let decisions = ahead.decisions(1, InstanceId(1), 1);
+        let decisions = ahead.node(1).disk.decisions(InstanceId(1), 1);
         assert_eq!(decisions[0].proof.epoch(), Epoch(u64::from(away == 0)));
 
         let mut behind = world();
@@ -257,7 +254,7 @@ fn a_leader_answers_for_its_batch_only_beside_what_it_could_know() {
         let reports = &behind.node(3).reports;
         let named = reports.iter().any(|report| report.kind == MisbehaviourKind::InvalidBatch);
         assert_eq!(named, is_named, "without {away}: {reports:?}");
-        assert!(!behind.node(3).journal.iter().any(|record| matches!(record, Record::Voted(_))));
+        assert!(!behind.node(3).disk.journal.iter().any(|record| matches!(record, Record::Voted(_))));
     }
 }
 
@@ -275,7 +272,7 @@ fn a_leader_with_a_window_proposes_nothing_that_an_open_instance_makes_stale() {
             world.submit(&World::request_in_session(1, SESSIONS_MAX as u64 + session, 1));
             let open = world.replica(0).delivered();
             world.run_until(SECOND, |world| {
-                world.nodes[0].journal.iter().any(|r| matches!(r, Record::Proposed(p) if p.instance > open))
+                world.nodes[0].disk.journal.iter().any(|r| matches!(r, Record::Proposed(p) if p.instance > open))
             });
             world.submit(&World::request_in_session(1, session, 2));
             world.run(SECOND);
@@ -302,7 +299,7 @@ fn an_already_ordered_request_is_not_voted_for_again() {
     world.post(ReplicaId(1), Packet::Bytes(ReplicaId(0), Message::Bodies(vec![replay]).encode()));
     world.run(SECOND);
     let votes = |record: &&Record| matches!(record, Record::Voted(vote) if vote.instance == InstanceId(2));
-    assert_eq!(world.nodes[1].journal.iter().filter(votes).count(), 0);
+    assert_eq!(world.nodes[1].disk.journal.iter().filter(votes).count(), 0);
     assert_eq!(world.delivered(1).len(), 1);
 }
 
@@ -310,9 +307,9 @@ fn an_already_ordered_request_is_not_voted_for_again() {
 fn votes_under_a_wrong_name_key_group_or_kind_do_not_enter() {
     let view = View::flat(GROUP, 4).unwrap();
     let vote = Vote { kind: VoteKind::Write, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([3; 32]) };
-    let key = |n| Name(Client::Replica(ReplicaId(n)));
+    let key = |n| Key::vote(ReplicaId(n));
     let open = |signed: SignedVote, sender| {
-        Sealed::<Message>::open(Message::Vote(signed).encode(), ReplicaId(sender), &view, &Names).map(|m| m.sender())
+        Sealed::<Message>::open(Message::Vote(signed).encode(), ReplicaId(sender), &view, &Keys).map(|m| m.sender())
     };
     let good = vote.sign(GROUP, ReplicaId(1), &key(1));
     assert_eq!(open(good, 1), Ok(ReplicaId(1)));
@@ -331,18 +328,19 @@ fn decisions_with_a_false_proof_or_other_requests_do_not_enter() {
     let mut world = World::flat(4, 12);
     world.submit(&World::request(1, 1));
     world.run(SECOND);
-    let Some(Record::Decided(decided)) = world.nodes[0].journal.iter().find(|r| matches!(r, Record::Decided(_))) else {
+    let Some(Record::Decided(decided)) = world.nodes[0].disk.journal.iter().find(|r| matches!(r, Record::Decided(_)))
+    else {
         panic!("nothing was decided")
     };
     let open = |requests: Vec<_>, proof| {
         let batch = mod_smart::message::DecidedBatch { proof, requests };
         let bytes = Message::Decisions(vec![batch]).encode();
-        Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &Names).map(|_| ())
+        Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &Keys).map(|_| ())
     };
     assert_eq!(open(vec![World::request(1, 1)], decided.proof.clone()), Ok(()));
     assert_eq!(open(vec![World::request(1, 2)], decided.proof.clone()), Err(Reject::Decision));
     let larger = View::flat(GROUP, 7).unwrap();
-    assert_eq!(decided.proof.verify(&larger, &Names), Err(Reject::Certificate), "three of seven are no quorum");
+    assert_eq!(decided.proof.verify(&larger, &Keys), Err(Reject::Certificate), "three of seven are no quorum");
 }
 
 #[test]
@@ -353,7 +351,7 @@ fn no_bytes_make_the_decoders_panic() {
         [
             Message::Vote(
                 Vote { kind: VoteKind::Accept, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([3; 32]) }
-                    .sign(GROUP, ReplicaId(0), &Name(Client::Replica(ReplicaId(0)))),
+                    .sign(GROUP, ReplicaId(0), &Key::vote(ReplicaId(0))),
             ),
             Message::Bodies(vec![World::request(1, 1), World::request(1, 2)]),
             Message::FetchBodies(vec![Digest([1; 32]); 3]),
@@ -367,7 +365,7 @@ fn no_bytes_make_the_decoders_panic() {
         }
         bytes.truncate(world.random(bytes.len() as u64 + 1) as usize);
         let bytes = Bytes::from(bytes);
-        let _ = Sealed::<Message>::open(bytes.clone(), ReplicaId(0), &view, &Names);
+        let _ = Sealed::<Message>::open(bytes.clone(), ReplicaId(0), &view, &Keys);
         let _ = Record::decode(bytes);
     }
 }
@@ -380,5 +378,5 @@ fn a_replica_that_hears_nothing_asks_for_nothing_but_says_where_it_stands() {
     let mut actions = Vec::new();
     replica.handle(world.now, Event::Connected(ReplicaId(2)), &mut actions);
     assert_eq!(actions.len(), 1);
-    assert!(world.nodes.iter().all(|node| node.journal.is_empty()), "an idle group writes nothing");
+    assert!(world.nodes.iter().all(|node| node.disk.journal.is_empty()), "an idle group writes nothing");
 }

@@ -6,9 +6,7 @@ use std::time::Duration;
 use mod_smart::message::Status;
 use mod_smart::{InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Packet, SECOND, World, check_all_delivered, load, regency};
 
 fn limits() -> Limits {
     Limits { batch_requests_max: 2, checkpoint_interval: 10, ..Limits::default() }
@@ -16,25 +14,6 @@ fn limits() -> Limits {
 
 fn world(n: usize, seed: u64) -> World {
     World::new(View::flat(GROUP, n).unwrap(), limits(), seed)
-}
-
-fn load(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(Duration::from_millis(4));
-    }
-}
-
-fn regency(world: &World, node: u16) -> Regency {
-    world.replica(node).regency()
-}
-
-fn check_all_delivered(world: &World, requests: usize) {
-    world.check_safety();
-    world.check_promises();
-    for (node, state) in (0..).zip(&world.nodes) {
-        assert!(state.replica.is_none() || world.delivered(node).len() == requests, "replica {node}");
-    }
 }
 
 #[test]
@@ -57,7 +36,7 @@ fn a_wiped_replica_is_silent_until_it_is_safe_and_costs_one_regency_change() {
             load(&mut world, sequence..=sequence);
         }
         assert!(!world.replica(wiped).is_silent());
-        let stable = world.node(wiped).checkpoints.stable.as_ref().unwrap().instance();
+        let stable = world.node(wiped).disk.stable.as_ref().unwrap().instance();
         assert!(stable.0 >= before.0 + 2, "a stable checkpoint beyond anything it can have voted for");
         load(&mut world, sequence + 1..=sequence + 10);
         world.run(2 * SECOND);
@@ -165,7 +144,7 @@ fn a_restart_in_probation_stays_in_probation() {
             }
         }
         assert!(!world.replica(2).is_silent(), "seed {seed}");
-        assert!(world.node(2).journal.contains(&Record::Readmitted));
+        assert!(world.node(2).disk.journal.contains(&Record::Readmitted));
         world.crash(2);
         world.restart(2);
         assert!(!world.replica(2).is_silent(), "and a restart after it is an ordinary one");
@@ -195,7 +174,7 @@ fn a_silence_that_lasts_through_many_checkpoints_survives_a_restart() {
     world.start_silent(2);
     load(&mut world, sequence + 1..=sequence + 200);
     assert!(world.replica(2).is_silent());
-    let journal = &world.node(2).journal;
+    let journal = &world.node(2).disk.journal;
     let silent = |record: &Record| matches!(record, Record::Silent(_));
     assert!(journal.iter().any(silent) && !silent(&journal[0]), "the journal was cut, and begins with a mark");
     world.crash(2);
@@ -212,7 +191,7 @@ fn a_silence_that_lasts_through_many_checkpoints_survives_a_restart() {
 fn a_replica_that_lost_its_journal_goes_on_from_its_checkpoint_in_silence() {
     let mut world = world(4, 4);
     load(&mut world, 1..=50);
-    let newest = world.node(1).checkpoints.newest().unwrap().instance;
+    let newest = world.node(1).disk.newest().unwrap().instance;
     world.crash(1);
     load(&mut world, 51..=100);
     world.start_silent(1);

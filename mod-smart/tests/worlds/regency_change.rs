@@ -8,19 +8,7 @@ use mod_smart::message::Status;
 use mod_smart::replica::StopReason;
 use mod_smart::{Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
-
-fn submit(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-    }
-}
-
-fn regency(world: &World, node: u16) -> Regency {
-    world.nodes[usize::from(node)].replica.as_ref().unwrap().regency()
-}
+use crate::world::{GROUP, Packet, SECOND, World, regency, submit};
 
 #[test]
 fn a_dead_leader_is_replaced_and_nothing_acknowledged_is_lost() {
@@ -142,7 +130,7 @@ fn a_request_that_one_follower_alone_has_seen_is_ordered_by_its_offer_without_a_
         world.run(2 * SECOND);
         for node in 0..n as u16 {
             assert_eq!(regency(&world, node), Regency(0));
-            let asked = world.node(node).journal.iter().any(|record| matches!(record, Record::Stopped(_)));
+            let asked = world.node(node).disk.journal.iter().any(|record| matches!(record, Record::Stopped(_)));
             assert!(!asked, "n = {n}: replica {node} asked for another regency");
         }
     }
@@ -164,7 +152,7 @@ fn what_everybody_wrote_in_vain_is_proposed_again_by_the_next_leader() {
         assert!(world.run_until(2 * SECOND, has_left));
         for node in &mut world.nodes {
             let wrote = |record: &Record| matches!(record, Record::Voted(vote) if vote.epoch == Epoch(0));
-            assert!(node.journal.iter().any(wrote), "n = {n}");
+            assert!(node.disk.journal.iter().any(wrote), "n = {n}");
             node.lie = None;
         }
         world.run(SECOND);
@@ -208,7 +196,7 @@ fn a_replica_that_was_away_during_regency_changes_enters_the_current_one_at_one_
         world.run(SECOND);
         assert_eq!(world.delivered(0).len() as u64, sequence);
         assert_eq!(regency(&world, 4), begun, "it heard of nothing");
-        let said_before = world.node(4).journal.len();
+        let said_before = world.node(4).disk.journal.len();
         // One of the others is heard again: too few heads to join anything, and enough to be shown a SYNC.
         world.cut = links(1..4);
         let seen = RefCell::new(BTreeSet::from([begun]));
@@ -219,7 +207,7 @@ fn a_replica_that_was_away_during_regency_changes_enters_the_current_one_at_one_
         assert!(world.run_until(SECOND, has_caught_up), "one statement of standing is enough");
         assert_eq!(seen.into_inner(), BTreeSet::from([begun, until]), "none of the regencies between");
         let synced = |record: &Record| matches!(record, Record::Synced(sync) if sync.regency == until);
-        let heard = &world.node(4).journal[said_before..];
+        let heard = &world.node(4).disk.journal[said_before..];
         assert_eq!(heard.iter().filter(|record| synced(record)).count(), 1);
         let asked = |record: &Record| matches!(record, Record::Stopped(_) | Record::Entered(_));
         assert!(!heard.iter().any(asked), "it counted nobody's STOP, and said none");
@@ -268,7 +256,7 @@ fn as_many_liars_as_are_tolerated_change_no_regency_however_often_they_ask_and_f
             assert_eq!(regency(&world, node), Regency(0), "n = {n}, replica {node}");
             assert_eq!(world.delivered(node).len(), 200);
             let said = |record: &Record| matches!(record, Record::Stopped(_) | Record::Entered(_));
-            assert!(!world.node(node).journal.iter().any(said), "n = {n}, replica {node} joined");
+            assert!(!world.node(node).disk.journal.iter().any(said), "n = {n}, replica {node} joined");
         }
     }
 }

@@ -6,15 +6,7 @@ use std::time::Duration;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{InstanceId, Limits, Record, View};
 
-use crate::world::{GROUP, World};
-
-/// Requests one after the other, each to everybody, this far apart.
-fn load(world: &mut World, sequences: std::ops::Range<u64>, apart: Duration) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(apart);
-    }
-}
+use crate::world::{GROUP, World, load_every};
 
 /// The instances that this replica has written in.
 fn votes(world: &World, node: u16) -> BTreeSet<InstanceId> {
@@ -22,7 +14,7 @@ fn votes(world: &World, node: u16) -> BTreeSet<InstanceId> {
         Record::Voted(vote) if vote.kind == VoteKind::Write => Some(vote.instance),
         _ => None,
     };
-    world.node(node).journal.iter().filter_map(vote).collect()
+    world.node(node).disk.journal.iter().filter_map(vote).collect()
 }
 
 /// What was said while it caught up is not said again. If it asks for decisions only when it cannot keep any more of what
@@ -36,13 +28,13 @@ fn a_replica_that_returns_under_load_soon_votes_in_every_instance_again() {
             Limits { instances_open_max: window, batch_requests_max: 1, checkpoint_interval, ..Limits::default() };
         let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, seed);
         let apart = Duration::from_micros(if window == 1 { 4_000 } else { 1_500 });
-        load(&mut world, 1..200, apart);
+        load_every(&mut world, 1..200, apart);
         world.crash(3);
-        load(&mut world, 200..400, apart);
+        load_every(&mut world, 200..400, apart);
         world.restart(3);
-        load(&mut world, 400..600, apart);
+        load_every(&mut world, 400..600, apart);
         let since = world.node(0).delivered.len() as u64;
-        load(&mut world, 600..1000, apart);
+        load_every(&mut world, 600..1000, apart);
         world.run(Duration::from_secs(2));
         world.check_safety();
         world.check_promises();

@@ -4,16 +4,10 @@ use std::time::Duration;
 
 use mod_smart::{Limits, Message, ReplicaId, View};
 
-use crate::world::{GROUP, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, SECOND, World, submit};
 
 fn limits(window: u64) -> Limits {
     Limits { tentative: true, instances_open_max: window, batch_requests_max: 2, ..Limits::default() }
-}
-
-fn submit(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    sequences.for_each(|sequence| world.submit(&World::request(1, sequence)));
 }
 
 #[test]

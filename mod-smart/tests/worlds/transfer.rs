@@ -6,9 +6,7 @@ use bytes::Bytes;
 use mod_smart::action::MisbehaviourKind;
 use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
 
-use crate::world::{GROUP, Name, Names, Packet, World};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::world::{GROUP, Key, Keys, Packet, SECOND, World, load};
 
 /// Chunks of a state here: enough that every helper is asked for several.
 const CHUNKS: usize = 12;
@@ -29,13 +27,6 @@ fn world_with_state(n: usize, absent: u16, seed: u64, chunks: usize) -> World {
     load(&mut world, 11..=200);
     world.run(SECOND);
     world
-}
-
-fn load(world: &mut World, sequences: std::ops::RangeInclusive<u64>) {
-    for sequence in sequences {
-        world.submit(&World::request(1, sequence));
-        world.run(Duration::from_millis(4));
-    }
 }
 
 fn wrong_chunks(message: Message) -> Option<Message> {
@@ -65,8 +56,8 @@ fn a_replica_far_behind_takes_over_the_state_from_several_others_at_once() {
     world.run(3 * SECOND);
     world.check_safety();
     assert_eq!(world.delivered(3), world.delivered(0));
-    assert!(world.node(3).checkpoints.stable.is_some());
-    let journal = format!("{:?}", world.node(3).journal);
+    assert!(world.node(3).disk.stable.is_some());
+    let journal = format!("{:?}", world.node(3).disk.journal);
     assert!(!journal.contains("instance: InstanceId(50)"), "it never saw the decisions in between");
     for helper in 0..3 {
         assert!(world.chunks_sent[&ReplicaId(helper)] >= 3, "{:?}", world.chunks_sent);
@@ -190,17 +181,17 @@ fn a_crash_between_the_installed_state_and_its_notice_goes_on_from_the_state() {
     for seed in 1..=10 {
         let mut world = world_with_state(4, 3, seed, 3);
         world.restart(3);
-        let before = world.node(3).checkpoints.newest().map(|newest| newest.instance).unwrap_or_default();
+        let before = world.node(3).disk.newest().map(|newest| newest.instance).unwrap_or_default();
         let is_written = |world: &World| {
-            world.node(3).checkpoints.newest().is_some_and(|newest| newest.instance > InstanceId(before.0 + 20))
+            world.node(3).disk.newest().is_some_and(|newest| newest.instance > InstanceId(before.0 + 20))
         };
         assert!(world.run_until(3 * SECOND, is_written));
-        assert!(world.replica(3).delivered() < world.node(3).checkpoints.newest().unwrap().instance);
+        assert!(world.replica(3).delivered() < world.node(3).disk.newest().unwrap().instance);
         world.crash(3);
         let cut = (0..3).map(|peer| (ReplicaId(peer), ReplicaId(3)));
         world.cut = cut.collect();
         world.restart(3);
-        let newest = world.node(3).checkpoints.newest().unwrap().instance;
+        let newest = world.node(3).disk.newest().unwrap().instance;
         assert_eq!(world.replica(3).delivered(), newest, "without any help");
         let core = format!("{:?}", world.replica(3));
         let ground = format!("ground: Some(StableCheckpoint {{ vote: CheckpointVote {{ instance: {newest:?}");
@@ -241,7 +232,7 @@ fn nothing_is_delivered_while_a_state_is_installed() {
         let next = world.replica(0).delivered().next();
         load(&mut world, 11..=20);
         // Somebody keeps the decisions that the others forget.
-        let kept = Message::Decisions(world.decisions(0, next, 3)).encode();
+        let kept = Message::Decisions(world.node(0).disk.decisions(next, 3)).encode();
         load(&mut world, 21..=200);
         world.restart(3);
         let is_installing = |world: &World| format!("{:?}", world.replica(3)).contains("installing: Some");
@@ -299,8 +290,8 @@ fn who_took_a_state_over_serves_serves_it_and_what_follows_to_others() {
 #[test]
 fn a_state_that_nobody_asked_for_starts_no_transfer() {
     let mut world = world_with_state(4, 3, 9, 3);
-    let stable = world.node(0).checkpoints.stable.clone().unwrap();
-    let manifest = world.node(0).checkpoints.newest().unwrap().manifest();
+    let stable = world.node(0).disk.stable.clone().unwrap();
+    let manifest = world.node(0).disk.newest().unwrap().manifest();
     let message = Message::Stable(stable, manifest).encode();
     world.cut = (0..3).map(|peer| (ReplicaId(peer), ReplicaId(3))).collect();
     world.restart(3);
@@ -315,17 +306,17 @@ fn a_state_that_nobody_asked_for_starts_no_transfer() {
 #[test]
 fn a_manifest_that_is_not_what_was_signed_does_not_enter() {
     let world = world_with_state(4, 3, 10, 3);
-    let stable = world.node(0).checkpoints.stable.clone().unwrap();
+    let stable = world.node(0).disk.stable.clone().unwrap();
     let other = mod_smart::Manifest::of(b"another state").unwrap();
     let bytes = Message::Stable(stable, other).encode();
-    let opened = mod_smart::Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &crate::world::Names);
+    let opened = mod_smart::Sealed::<Message>::open(bytes, ReplicaId(0), &world.view, &Keys);
     assert_eq!(opened.map(|_| ()), Err(mod_smart::Reject::Certificate));
 }
 
 #[test]
 fn who_asks_for_chunks_without_end_is_served_at_a_bounded_pace() {
     let mut world = world_with_state(4, 3, 11, 3);
-    let instance = world.node(0).checkpoints.newest().unwrap().instance;
+    let instance = world.node(0).disk.newest().unwrap().instance;
     for _ in 0..2000 {
         world.post(ReplicaId(0), Packet::Bytes(ReplicaId(3), Message::FetchChunk(instance, 0).encode()));
     }
@@ -339,13 +330,13 @@ fn who_asks_for_bodies_without_end_is_served_at_a_bounded_pace() {
     let mut world = World::flat(4, 5);
     let body = Bytes::from(vec![7; 1 << 20]);
     let id = World::request(1, 1).value().id;
-    let large = Request { id, body }.seal(GROUP, &Name(id.client));
+    let large = Request { id, body }.seal(GROUP, &Key(id.client));
     world.submit_to(&large, [1]);
     world.run(Duration::from_millis(10));
     let ask = Message::FetchBodies(vec![large.digest(); 4096]).encode();
     let mut given = 0;
     for _ in 0..1000 {
-        let event = Sealed::<Message>::open(ask.clone(), ReplicaId(3), &world.view, &Names).unwrap();
+        let event = Sealed::<Message>::open(ask.clone(), ReplicaId(3), &world.view, &Keys).unwrap();
         let (now, mut actions) = (world.now, Vec::new());
         world.nodes[1].replica.as_mut().unwrap().handle(now, Event::Message(event), &mut actions);
         given += actions.iter().filter_map(bodies_in).sum::<usize>();
@@ -372,8 +363,8 @@ fn a_stable_checkpoint_that_is_not_the_newest_is_given_after_a_restart_too() {
     load(&mut world, 4..=65);
     world.nodes[2].skips_checkpoints = true;
     load(&mut world, 66..=76);
-    let newest = |world: &World, node: u16| world.node(node).checkpoints.newest().unwrap().instance;
-    let stable = |world: &World, node: u16| world.node(node).checkpoints.stable.as_ref().unwrap().instance();
+    let newest = |world: &World, node: u16| world.node(node).disk.newest().unwrap().instance;
+    let stable = |world: &World, node: u16| world.node(node).disk.stable.as_ref().unwrap().instance();
     for node in 0..2 {
         assert!(newest(&world, node) > stable(&world, node), "replica {node}: the test shows nothing");
     }

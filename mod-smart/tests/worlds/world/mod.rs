@@ -1,29 +1,30 @@
 //! A small deterministic world for the core: every message is bytes, every delay and loss comes from one seed.
-#![allow(dead_code, unused_imports, clippy::unwrap_used, missing_docs, clippy::missing_panics_doc)]
 
-mod disk;
-mod keys;
+mod application;
 mod shell;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{
-    Answer, Client, Digest, Event, FrontendId, GroupId, InstanceId, Limits, Message, Misbehaviour, Record, Recovered,
-    Regency, Replica, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, View,
+    Action, Answer, Client, Digest, Event, FrontendId, InstanceId, Limits, Message, Misbehaviour, Recovered, Regency,
+    Replica, ReplicaId, Request, RequestId, Sealed, StableCheckpoint, Time, View,
 };
 
-pub use disk::{Checkpoint, Checkpoints, Delivered};
-pub use keys::{Name, Names};
-pub use shell::Said;
+use self::application::Delivered;
+use self::shell::Said;
+use crate::kit::disk::{Checkpoint, Disk};
+use crate::kit::keys::request;
 
-pub const GROUP: GroupId = GroupId([9; 32]);
+pub use crate::kit::keys::{GROUP, Key, Keys};
+pub use steps::{SECOND, check_all_delivered, check_no_reports, load, load_every, regency, submit};
 
+#[derive(Default)]
 pub struct Node {
     pub replica: Option<Replica>,
-    pub journal: Vec<Record>,
-    pub checkpoints: Checkpoints,
+    pub disk: Disk,
     pub delivered: Delivered,
     /// What was delivered tentatively beyond that.
     pub ahead: Delivered,
@@ -72,11 +73,9 @@ pub enum Packet {
 }
 
 pub enum Own {
-    Loop(Sealed<Message>),
-    CheckpointWritten(Checkpoint),
-    StateWritten(Checkpoint, mod_smart::StableCheckpoint),
-    StateInstalled(InstanceId),
-    HandOver(Regency, ReplicaId),
+    Event(Event),
+    /// A checkpoint has reached the disk.
+    Saved(Checkpoint, Option<StableCheckpoint>),
 }
 
 impl World {
@@ -91,22 +90,8 @@ impl World {
 
     /// A group whose members were never started.
     pub fn empty(view: View, limits: Limits, seed: u64) -> Self {
-        let node = |_| Node {
-            replica: None,
-            journal: Vec::new(),
-            checkpoints: Checkpoints::default(),
-            delivered: Vec::new(),
-            ahead: Vec::new(),
-            reports: Vec::new(),
-            life: 0,
-            lives: BTreeMap::new(),
-            said: Said::default(),
-            padding: 100,
-            skips_checkpoints: false,
-            lie: None,
-        };
         Self {
-            nodes: view.replicas().map(node).collect(),
+            nodes: view.replicas().map(|_| Node { padding: 100, ..Node::default() }).collect(),
             view,
             limits,
             now: Time(0),
@@ -140,15 +125,12 @@ impl World {
 
     pub fn request_in_session(client: u8, session: u64, sequence: u64) -> Sealed<Request> {
         let client = Client::Frontend(FrontendId([client; 32]));
-        let id = RequestId { client, session: SessionId(session), sequence: Sequence(sequence) };
-        Request { id, body: Bytes::from(format!("body {client} {session} {sequence}")) }.seal(GROUP, &Name(client))
+        request(client, session, sequence, format!("body {client} {session} {sequence}"))
     }
 
     /// A replica asks, as a client of its own, that the leader of this regency be followed by another.
     pub fn hand_over(client: u16, regency: u64, to: u16) -> Sealed<Request> {
-        let client = Client::Replica(ReplicaId(client));
-        let id = RequestId { client, session: SessionId(1 + regency), sequence: Sequence(1) };
-        Request { id, body: Bytes::from(format!("hand over {regency} to {to}")) }.seal(GROUP, &Name(client))
+        request(Client::Replica(ReplicaId(client)), 1 + regency, 1, format!("hand over {regency} to {to}"))
     }
 
     /// A client sends a request to these replicas.
@@ -180,25 +162,13 @@ impl World {
         self.node(node).replica.as_ref().unwrap()
     }
 
-    /// Decisions as a node that keeps them gives them away.
-    pub fn decisions(&self, node: u16, from: InstanceId, count: usize) -> Vec<mod_smart::message::DecidedBatch> {
-        disk::read_decisions(&self.node(node).journal, from, count)
-    }
-
     pub fn crash(&mut self, node: u16) {
         self.nodes[usize::from(node)].replica = None;
     }
 
     /// Starts a node from its newest checkpoint and its journal.
     pub fn restart(&mut self, node: u16) {
-        let mut recovered = self.begin_life(node);
-        let mut actions = Vec::new();
-        for record in self.node(node).journal.clone() {
-            let copy = Record::decode(record.encode()).unwrap();
-            assert_eq!(copy, record, "a record survives its bytes");
-            recovered.replay(copy, &mut actions).unwrap();
-        }
-        self.perform(ReplicaId(node), actions);
+        let recovered = self.begin_life(node);
         let mut actions = Vec::new();
         let replica = recovered.finish(&mut actions);
         self.live(node, replica, actions);
@@ -206,8 +176,8 @@ impl World {
 
     /// Starts a node that finds no journal on its disk: it is new, or something was lost.
     pub fn start_silent(&mut self, node: u16) {
+        self.nodes[usize::from(node)].disk.journal.clear();
         let recovered = self.begin_life(node);
-        self.nodes[usize::from(node)].journal.clear();
         self.nodes[usize::from(node)].said.forget();
         let nonce = 1 + self.random(u64::MAX - 1);
         let mut actions = Vec::new();
@@ -218,25 +188,25 @@ impl World {
     /// Everything on the disk of a node is gone.
     pub fn wipe(&mut self, node: u16) {
         self.crash(node);
-        let me = &mut self.nodes[usize::from(node)];
-        me.journal.clear();
-        me.checkpoints = Checkpoints::default();
+        self.nodes[usize::from(node)].disk = Disk::default();
         for holders in self.held.values_mut() {
             holders.remove(&ReplicaId(node));
         }
     }
 
+    /// Restores the node's application and replays its journal.
     fn begin_life(&mut self, node: u16) -> Recovered {
-        let (view, limits) = (self.view.clone(), self.limits.clone());
-        let me = &mut self.nodes[usize::from(node)];
+        let (me, mut actions) = (&mut self.nodes[usize::from(node)], Vec::new());
         me.life += 1;
-        let newest = me.checkpoints.newest();
         me.ahead.clear();
-        me.delivered = newest.map(|newest| disk::restore(newest.application.clone())).unwrap_or_default();
-        Recovered::new(ReplicaId(node), view, limits, me.checkpoints.restored()).unwrap()
+        me.delivered = me.disk.newest().map_or(Vec::new(), |newest| application::restore(newest.application.clone()));
+        me.disk.check_encoding();
+        let recovered = me.disk.recover(ReplicaId(node), &self.view, &self.limits, &mut actions);
+        self.perform(ReplicaId(node), actions);
+        recovered
     }
 
-    fn live(&mut self, node: u16, replica: Replica, actions: Vec<mod_smart::Action>) {
+    fn live(&mut self, node: u16, replica: Replica, actions: Vec<Action>) {
         let me = ReplicaId(node);
         self.nodes[me.index()].replica = Some(replica);
         self.perform(me, actions);
@@ -297,9 +267,9 @@ impl World {
                 return self.arrive(to, Packet::Bytes(from, bytes));
             }
             Packet::Bytes(from, bytes) => {
-                Event::Message(Sealed::<Message>::open(bytes, from, &self.view, &Names).expect("only good bytes here"))
+                Event::Message(Sealed::<Message>::open(bytes, from, &self.view, &Keys).expect("only good bytes here"))
             }
-            Packet::Request(bytes) => Event::Request(Sealed::<Request>::open(bytes, GROUP, &Names).unwrap()),
+            Packet::Request(bytes) => Event::Request(Sealed::<Request>::open(bytes, GROUP, &Keys).unwrap()),
             Packet::Connected(peer) => Event::Connected(peer),
             Packet::Own(life, own) if life == self.nodes[to.index()].life => self.do_own(to, *own),
             Packet::Own(..) => return,

@@ -1,13 +1,28 @@
-//! Signatures that cost next to nothing: a fold of the signer's name and the message. Nobody here forges; what the twins do
-//! wrong they do with the true key.
+//! Cheap fake keys: a signature is a checksum over the signer's id and the message. No test forges one.
 
-use mod_smart::{Client, GroupId, Keyring, ReplicaId, Signature, Signer};
+use bytes::Bytes;
+use mod_smart::{
+    Client, GroupId, Keyring, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Signature, Signer,
+};
 
-/// The ordering group of every schedule.
+/// The ordering group of every test.
 pub const GROUP: GroupId = GroupId([9; 32]);
 
-/// The private key of a replica or a client. Both copies of a twinned replica have the same one.
+/// A request, sealed by its client.
+pub fn request(client: Client, session: u64, sequence: u64, body: impl Into<Bytes>) -> Sealed<Request> {
+    let id = RequestId { client, session: SessionId(session), sequence: Sequence(sequence) };
+    Request { id, body: body.into() }.seal(GROUP, &Key(client))
+}
+
+/// The private key of a replica or a client.
 pub struct Key(pub Client);
+
+impl Key {
+    /// The vote key of a replica.
+    pub const fn vote(replica: ReplicaId) -> Self {
+        Self(Client::Replica(replica))
+    }
+}
 
 impl Signer for Key {
     fn sign(&self, message: &[u8]) -> Signature {
@@ -24,12 +39,12 @@ impl Signer for Key {
     }
 }
 
-/// Knows every key.
+/// Verifies the signatures of every key.
 pub struct Keys;
 
 impl Keyring for Keys {
     fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
-        Key(Client::Replica(replica)).sign(message) == *signature
+        Key::vote(replica).sign(message) == *signature
     }
 
     fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {

@@ -1,0 +1,32 @@
+//! The toy application, whose state is the list of what was delivered.
+
+use bytes::Bytes;
+use mod_smart::codec::{Reader, Writer};
+use mod_smart::{Digest, InstanceId};
+
+/// Every instance delivered, with the requests that were executed: the whole state of the toy application.
+pub type Delivered = Vec<(InstanceId, Vec<Digest>)>;
+
+/// The application's snapshot: what was delivered, and as many bytes more as a test wants the state to have.
+pub fn snapshot(delivered: &Delivered, padding: usize) -> Bytes {
+    let mut writer = Writer::with_capacity(1024);
+    writer.count(delivered.len());
+    for (instance, digests) in delivered {
+        writer.u64(instance.0);
+        writer.count(digests.len());
+        for digest in digests {
+            writer.raw(&digest.0);
+        }
+    }
+    writer.bytes(&(0..padding).map(|at| (at / 1000) as u8).collect::<Vec<_>>());
+    writer.finish()
+}
+
+pub fn restore(snapshot: Bytes) -> Delivered {
+    let mut reader = Reader::new(snapshot);
+    let digests = |reader: &mut Reader| reader.list(usize::MAX, 32, |reader| Ok(Digest(reader.array()?)));
+    let delivered = reader.list(usize::MAX, 12, |reader| Ok((InstanceId(reader.u64()?), digests(reader)?))).unwrap();
+    reader.bytes().unwrap();
+    reader.finish().unwrap();
+    delivered
+}
