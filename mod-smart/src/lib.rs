@@ -7,7 +7,11 @@
 //! Source: Sousa, *Byzantine State Machine Replication for the Masses*, chapter 3 (algorithms 1 to 4) and appendix B
 //! (algorithms 5 and 6). Deviations and their reasons are listed in `PROTOCOL.md#deviations-from-the-thesis`.
 //!
+//! The [glossary](#glossary) below (`GLOSSARY.md`) maps the terms of this crate to those of PBFT and Raft.
+//!
 //! Read in this order: [`id`], [`quorum`], [`request`], [`message`], [`seal`], [`event`], [`action`], [`replica`].
+//!
+#![doc = include_str!("../GLOSSARY.md")]
 #![forbid(unsafe_code)]
 
 pub mod action;
