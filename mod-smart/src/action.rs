@@ -40,8 +40,8 @@ pub enum Action {
         from: InstanceId,
     },
     /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
-    /// durable asynchronously and then sends [`crate::Event::CheckpointTaken`]; recovery starts from the newest one. The
-    /// [`Record::Mark`] of this instance precedes it in the journal.
+    /// durable asynchronously and then sends [`crate::Event::CheckpointTaken`]; recovery starts from the newest one.
+    /// The [`Record::Mark`] of this instance precedes it in the journal.
     TakeCheckpoint {
         /// The instance after which the state is taken.
         instance: InstanceId,
