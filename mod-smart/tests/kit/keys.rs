@@ -31,7 +31,8 @@ impl Signer for Key {
             Client::Frontend(id) => 1_000 + u64::from(id.0[0]),
         };
         let fold = |sum: u64, word: u64| (sum.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
-        let words = message.chunks(8).map(|bytes| bytes.iter().fold(0, |word, &byte| (word << 8) | u64::from(byte)));
+        let (words, rest) = message.as_chunks();
+        let words = words.iter().map(|word| u64::from_be_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
         let sum = words.fold(fold(message.len() as u64, name), fold);
         let mut signature = [0; 64];
         signature[..8].copy_from_slice(&sum.to_be_bytes());
