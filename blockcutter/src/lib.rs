@@ -2,41 +2,47 @@
 //!
 //! Every replica of an ordering group feeds the same bodies, in the same order, to an [`Ordering`] of its own and gets
 //! the same blocks. This crate therefore has no clock, no randomness, no I/O and no unordered map: a cut by time is an
-//! ordered command, and a body that makes no sense is skipped alike by everybody. Signing, storing and sending blocks is
-//! for others.
+//! ordered command, and every replica skips an invalid body in the same way. The caller signs, stores and sends the
+//! blocks.
 //!
-//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`], [`snapshot`], [`level`].
+//! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`],
+//! [`snapshot`], [`level`].
 #![forbid(unsafe_code)]
 
 pub mod admission;
 pub mod ahead;
-pub mod asks;
-pub mod bundle;
 pub mod chain;
 pub mod command;
 pub mod config_block;
 pub mod cutter;
-mod forgetting;
+mod deprecated;
 pub mod level;
 pub mod limits;
 mod opening;
+pub mod opening_votes;
 pub mod ordered;
 pub mod ordering;
 pub mod output;
+pub mod request_batch;
 pub mod shared;
 pub mod snapshot;
 pub mod timers;
+mod tip;
 
 pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, judge};
 pub use ahead::Ahead;
-pub use asks::{GenesisDigest, OpeningAsk};
-pub use bundle::BundleBuilder;
-pub use chain::{Chain, OpenCut, Tip};
+pub use chain::{Chain, OpenCut};
 pub use command::{Command, CommandError};
 pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
+#[allow(deprecated)]
+pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder};
 pub use level::Level;
+pub use limits::OPENING_VOTES_PER_REPLICA_MAX;
+pub use opening_votes::{GenesisDigest, OpeningVote};
 pub use ordering::{Ordering, Stretch};
 pub use output::{CutBlock, Output, SkipReason};
+pub use request_batch::RequestBatchBuilder;
 pub use snapshot::RestoreError;
 pub use timers::CutTimers;
+pub use tip::Tip;

@@ -1,10 +1,10 @@
-//! The bytes of the ordering state: what a checkpoint digests and a replica that fell behind is given.
+//! The snapshot format of the ordering state, for checkpoints.
 //!
-//! Equal states have equal bytes, and only bytes that a state would be written as are read. What follows from a config
-//! block (batch size, timeout, sequence) and from an envelope (its size) is not written but derived again.
+//! The encoding is canonical: equal states have equal bytes, and the decoder accepts no other bytes. Values that follow
+//! from a config block (batch size, timeout, sequence) or from an envelope (its size) are not stored but derived again.
 //!
-//! The digest of a snapshot is vouched for by a quorum before the snapshot is read, so the checks here guard against our
-//! own mistakes and against bytes handed in by accident; they still never panic.
+//! A quorum has signed the digest of a snapshot before it is decoded. So the checks here guard against bugs and against
+//! bytes passed in by accident. They still never panic.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -12,16 +12,17 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, admit_envelope};
-use crate::asks::{OpeningAsk, OpeningAsks};
-use crate::chain::{Chain, Tip};
+use crate::chain::Chain;
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
-use crate::forgetting::Tombstone;
 use crate::level::Level;
-use crate::limits::{ASKS_PER_REPLICA_MAX, CHANNELS_MAX, ORDERED_DIGESTS_MAX};
+use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, ORDERED_DIGESTS_MAX};
+use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
+use crate::ordering::forgetting::Tombstone;
+use crate::tip::Tip;
 
 /// Why a state cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,12 +48,12 @@ pub enum RestoreError {
     /// The config block of a channel cannot be read.
     #[error("config block in the snapshot: {0}")]
     ConfigBlock(Box<ConfigBlockReject>),
-    /// An envelope in an open cut may not stand in a block.
+    /// An envelope in an open cut fails validation.
     #[error("open cut of channel {channel}: {reject}")]
     Envelope {
-        /// Whose cut.
+        /// The channel of the cut.
         channel: ChannelId,
-        /// What is wrong with it.
+        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
     /// The parts do not fit each other.
@@ -71,12 +72,12 @@ impl Ordering {
         for chain in self.chains.values() {
             write_chain(&mut writer, chain);
         }
-        let asks: Vec<OpeningAsk> = self.asks.iter().collect();
-        writer.count(asks.len());
-        for ask in asks {
-            write_channel(&mut writer, &ask.channel);
-            writer.u16(ask.replica.0);
-            writer.raw(&ask.genesis);
+        let votes: Vec<OpeningVote> = self.opening_votes.iter().collect();
+        writer.count(votes.len());
+        for vote in votes {
+            write_channel(&mut writer, &vote.channel);
+            writer.u16(vote.replica.0);
+            writer.raw(&vote.genesis);
         }
         if self.level >= Level::FORGETTING {
             write_past(&mut writer, self);
@@ -84,7 +85,7 @@ impl Ordering {
         writer.finish()
     }
 
-    /// The state that [`Ordering::snapshot`] wrote as these bytes. Keeps nothing of their memory.
+    /// Decodes a state that [`Ordering::snapshot`] wrote. Shares no memory with the bytes.
     ///
     /// # Errors
     /// The bytes are no state of this group.
@@ -92,8 +93,9 @@ impl Ordering {
         Self::new(view).successor(snapshot)
     }
 
-    /// Another state of the same group, as [`Ordering::restore`] reads it. A channel whose config block is the one that it has
-    /// in this state is not configured anew: reading the certificates of many organisations takes longer than all else.
+    /// Decodes another state of the same group, like [`Ordering::restore`]. Reuses the parsed configuration of every
+    /// channel whose config block is unchanged, because parsing the certificates of many organisations dominates the
+    /// cost.
     ///
     /// # Errors
     /// The bytes are no state of this group.
@@ -111,12 +113,12 @@ impl Ordering {
             let chain = read_chain(&mut reader, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
-        ordering.asks = read_asks(&mut reader, &ordering)?;
+        ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
         if forgets {
             read_past(&mut reader, &mut ordering)?;
         }
         reader.finish()?;
-        // One state has one spelling. This also finds channels and asks that are out of order or named twice.
+        // Enforces the canonical encoding. This also finds channels and votes that are out of order or repeated.
         if ordering.snapshot() != snapshot {
             return Err(RestoreError::Contradiction("its parts are not in their order"));
         }
@@ -141,7 +143,7 @@ fn write_chain(writer: &mut Writer, chain: &Chain) {
     writer.u8(u8::from(chain.is_moved));
 }
 
-/// What [`Level::FORGETTING`] adds behind all that level 1 writes.
+/// Writes the fields that [`Level::FORGETTING`] appends to the format of level 1.
 fn write_past(writer: &mut Writer, ordering: &Ordering) {
     ordering.chains.values().for_each(|chain| writer.u64(chain.active_at.0));
     writer.count(ordering.tombstones.len());
@@ -164,7 +166,7 @@ fn read_past(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), Restore
     }
     let has_moved = |channel| ordering.tombstones.contains_key(channel);
     if ordering.chains.iter().any(|(channel, chain)| chain.is_moved || has_moved(channel))
-        || ordering.asks.iter().any(|ask| ordering.tombstones.contains_key(&ask.channel))
+        || ordering.opening_votes.iter().any(|vote| ordering.tombstones.contains_key(&vote.channel))
     {
         return Err(RestoreError::Contradiction("a channel that has moved is not forgotten"));
     }
@@ -207,7 +209,7 @@ fn read_chain(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreEr
     Ok(chain)
 }
 
-/// The chain as its config block makes it, with nothing after that block.
+/// Reads the config block and returns a chain that holds only its configuration.
 fn read_configured(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreError> {
     let encoded = reader.bytes()?;
     Ok(match before.chains.values().find(|known| known.config_block == encoded) {
@@ -254,22 +256,22 @@ fn read_flag(reader: &mut Reader) -> Result<bool, RestoreError> {
     }
 }
 
-fn read_asks(reader: &mut Reader, ordering: &Ordering) -> Result<OpeningAsks, RestoreError> {
-    let mut asks = OpeningAsks::default();
-    for _ in 0..read_count(reader, ASKS_PER_REPLICA_MAX * ordering.view.n())? {
+fn read_opening_votes(reader: &mut Reader, ordering: &Ordering) -> Result<OpeningVotes, RestoreError> {
+    let mut votes = OpeningVotes::default();
+    for _ in 0..read_count(reader, OPENING_VOTES_PER_REPLICA_MAX * ordering.view.n())? {
         let channel = read_channel(reader).map_err(RestoreError::Channel)?;
-        let ask = OpeningAsk { channel, replica: ReplicaId(reader.u16()?), genesis: reader.array()? };
-        if ordering.chains.contains_key(&ask.channel) || !ordering.view.has(ask.replica) {
+        let vote = OpeningVote { channel, replica: ReplicaId(reader.u16()?), genesis: reader.array()? };
+        if ordering.chains.contains_key(&vote.channel) || !ordering.view.has(vote.replica) {
             return Err(RestoreError::Contradiction("an ask for an open channel, or of a stranger"));
         }
-        if asks.on_ask(ask).is_none() {
+        if votes.on_vote(vote).is_none() {
             return Err(RestoreError::Contradiction("too many asks of one replica"));
         }
     }
-    Ok(asks)
+    Ok(votes)
 }
 
-/// A count whose members are read one by one, so that nothing is allocated for those that are not there.
+/// Reads a count. The caller reads the items one by one, so a false count allocates nothing.
 fn read_count(reader: &mut Reader, count_max: usize) -> Result<usize, CodecError> {
     let count = reader.u32()? as usize;
     if count > count_max { Err(CodecError::Count(count as u64)) } else { Ok(count) }
@@ -281,12 +283,12 @@ impl From<ConfigBlockReject> for RestoreError {
     }
 }
 
-/// Each level has a format of its own, which so tells the level.
+/// Each level has its own format number, which therefore identifies the level.
 const fn format_of(level: Level) -> u16 {
     level.0 + 1
 }
 
-/// A length.
+/// The size of a length prefix.
 const LENGTH_BYTES: usize = 4;
 
 #[cfg(test)]
@@ -305,12 +307,12 @@ mod tests {
         let mut ordering = Ordering::new(view());
         for name in ["a", "b"] {
             let channel = ChannelId::new(name).unwrap();
-            ordering.asks.on_ask(OpeningAsk { channel, replica: ReplicaId(0), genesis: [1; 32] });
+            ordering.opening_votes.on_vote(OpeningVote { channel, replica: ReplicaId(0), genesis: [1; 32] });
         }
         let snapshot = ordering.snapshot();
         assert!(Ordering::restore(view(), snapshot.clone()).is_ok());
-        let (rest, asks) = snapshot.split_at(snapshot.len() - 2 * (LENGTH_BYTES + 1 + 2 + 32));
-        let (first, second) = asks.split_at(asks.len() / 2);
+        let (rest, votes) = snapshot.split_at(snapshot.len() - 2 * (LENGTH_BYTES + 1 + 2 + 32));
+        let (first, second) = votes.split_at(votes.len() / 2);
         let swapped = Bytes::from([rest, second, first].concat());
         assert!(matches!(Ordering::restore(view(), swapped), Err(RestoreError::Contradiction(_))));
     }

@@ -1,9 +1,9 @@
-//! Client windows: which requests have been ordered. Replicated state, changed by delivery alone.
+//! Client sessions, which de-duplicate requests. Replicated state, changed only by delivery.
 //!
-//! Sessions of a client are numbered by its start time, so they only grow. In each session a window slides over the
-//! numbers: its low edge is the lowest number *not yet ordered*, so a request that was acknowledged never slides out of
-//! it. What is forgotten (an old session, a client that was silent longest) leaves a floor behind: nothing at or below
-//! a floor is ever ordered again, so no replay succeeds.
+//! A client's sessions are numbered by its start time, so the numbers only grow. In each session a window slides over
+//! the sequence numbers. Its low edge is the lowest number *not yet ordered*, so an acknowledged request never slides
+//! out of it. Evicting an old session or the least recently active client raises a floor. No session at or below a
+//! floor is ever ordered again, so no replay succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +13,16 @@ use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};
 
+#[allow(deprecated)]
+pub use crate::deprecated::Standing;
+
 /// The windows of all clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sessions {
     clients: BTreeMap<Client, ClientSessions>,
     /// The same clients, by the last instance that ordered a request of each.
     activity: BTreeSet<(InstanceId, Client)>,
-    /// The greatest session of a client that was forgotten.
+    /// The greatest session of any evicted client.
     floor: SessionId,
     width: u64,
 }
@@ -39,9 +42,9 @@ struct Window {
     above: BTreeSet<Sequence>,
 }
 
-/// Where a request stands.
+/// The state of a request id in its client's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum RequestState {
     /// Not yet ordered, inside its window.
     Fresh,
     /// A body was ordered under this id.
@@ -59,35 +62,35 @@ impl Sessions {
         Self { clients: BTreeMap::new(), activity: BTreeSet::new(), floor: SessionId(0), width }
     }
 
-    /// Where does this request stand?
+    /// Whether a request with this id can be ordered, and if not, why.
     #[must_use]
-    pub fn standing(&self, id: RequestId) -> Standing {
+    pub fn state_of(&self, id: RequestId) -> RequestState {
         if id.sequence.0 == 0 {
-            return Standing::Ended;
+            return RequestState::Ended;
         }
         let Some(client) = self.clients.get(&id.client) else {
-            return if id.session <= self.floor { Standing::Ended } else { self.inside(Sequence(1), id.sequence) };
+            return if id.session <= self.floor { RequestState::Ended } else { self.inside(Sequence(1), id.sequence) };
         };
         match client.open.get(&id.session) {
-            Some(window) if id.sequence < window.low || window.above.contains(&id.sequence) => Standing::Ordered,
+            Some(window) if id.sequence < window.low || window.above.contains(&id.sequence) => RequestState::Ordered,
             Some(window) => self.inside(window.low, id.sequence),
-            None if id.session <= client.ended => Standing::Ended,
+            None if id.session <= client.ended => RequestState::Ended,
             None => self.inside(Sequence(1), id.sequence),
         }
     }
 
-    /// Is the number of this request's session one that a client could have come to? Whoever is forgotten leaves its last one
-    /// behind as the floor, and a number at the end of the range would leave no room above it. So the floor creeps, and
-    /// whoever is told of it finds an open number just above.
+    /// Whether the request's session number is plausible. An evicted client's last session becomes the floor, and a
+    /// number at the end of the range would leave no room above it. So the floor may rise only in small steps, and a
+    /// client that learns it finds a valid number just above.
     #[must_use]
     pub fn reaches(&self, id: RequestId) -> bool {
         id.session.0 <= self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX)
     }
 
-    /// Does a session end when this request is ordered, because more would be open than are remembered?
+    /// Whether ordering this request evicts a session or a client.
     #[must_use]
     pub fn ends_another(&self, id: RequestId) -> bool {
-        if self.standing(id) != Standing::Fresh {
+        if self.state_of(id) != RequestState::Fresh {
             return false;
         }
         match self.clients.get(&id.client) {
@@ -105,10 +108,10 @@ impl Sessions {
         SessionId(ended.0.saturating_add(1))
     }
 
-    /// Marks a request as ordered by this instance. Says whether it was fresh; if not, nothing changes and the request
-    /// must be skipped.
+    /// Marks a request as ordered by this instance. Returns whether it was fresh; if not, nothing changes and the
+    /// request must be skipped.
     pub fn order(&mut self, id: RequestId, instance: InstanceId) -> bool {
-        if self.standing(id) != Standing::Fresh {
+        if self.state_of(id) != RequestState::Fresh {
             return false;
         }
         self.make_room(id.client);
@@ -131,8 +134,8 @@ impl Sessions {
         true
     }
 
-    const fn inside(&self, low: Sequence, sequence: Sequence) -> Standing {
-        if sequence.0 - low.0 < self.width { Standing::Fresh } else { Standing::Beyond }
+    const fn inside(&self, low: Sequence, sequence: Sequence) -> RequestState {
+        if sequence.0 - low.0 < self.width { RequestState::Fresh } else { RequestState::Beyond }
     }
 
     fn make_room(&mut self, newcomer: Client) {
@@ -169,8 +172,8 @@ impl Sessions {
         writer.finish()
     }
 
-    /// Reads the state back, for windows of this width. Only the bytes that [`Sessions::encode`] gives are taken: a
-    /// quorum signs the digest of a state, and two encodings of one state would have two.
+    /// Decodes the state, for windows of this width. Accepts only the bytes that [`Sessions::encode`] produces: a
+    /// quorum signs the digest of a state, and two encodings would have two digests.
     ///
     /// # Errors
     /// The bytes are not such a state.
@@ -212,7 +215,7 @@ fn decode_client(reader: &mut Reader) -> Result<ClientSessions, CodecError> {
     Ok(ClientSessions { open: open.into_iter().collect(), ended, active })
 }
 
-/// The members of a set come in order, each once.
+/// Checks that the members of a set are strictly ascending.
 fn ascending<T: Ord>(members: impl Iterator<Item = T>) -> Result<(), CodecError> {
     if members.is_sorted_by(|before, after| before < after) { Ok(()) } else { Err(CodecError::Order) }
 }
@@ -233,11 +236,11 @@ mod tests {
         let mut sessions = Sessions::new(4);
         assert!(sessions.order(id(1, 2), InstanceId(1)));
         assert!(sessions.order(id(1, 4), InstanceId(1)));
-        assert_eq!(sessions.standing(id(1, 5)), Standing::Beyond, "1 is still unordered");
-        assert_eq!(sessions.standing(id(1, 1)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 5)), RequestState::Beyond, "1 is still unordered");
+        assert_eq!(sessions.state_of(id(1, 1)), RequestState::Fresh);
         assert!(sessions.order(id(1, 1), InstanceId(2)));
-        assert_eq!(sessions.standing(id(1, 2)), Standing::Ordered);
-        assert_eq!(sessions.standing(id(1, 6)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 2)), RequestState::Ordered);
+        assert_eq!(sessions.state_of(id(1, 6)), RequestState::Fresh);
         assert!(!sessions.order(id(1, 4), InstanceId(3)), "once only");
     }
 
@@ -247,8 +250,8 @@ mod tests {
         for session in 1..=SESSIONS_MAX as u64 + 1 {
             assert!(sessions.order(id(session, 1), InstanceId(session)));
         }
-        assert_eq!(sessions.standing(id(1, 2)), Standing::Ended);
-        assert_eq!(sessions.standing(id(2, 2)), Standing::Fresh);
+        assert_eq!(sessions.state_of(id(1, 2)), RequestState::Ended);
+        assert_eq!(sessions.state_of(id(2, 2)), RequestState::Fresh);
     }
 
     #[test]
@@ -258,12 +261,12 @@ mod tests {
         for n in 0..=CLIENTS_MAX as u16 {
             assert!(sessions.order(client(n), InstanceId(u64::from(n) + 1)));
         }
-        assert_eq!(sessions.standing(client(0)), Standing::Ended, "the silent one was forgotten");
-        assert_eq!(sessions.standing(client(1)), Standing::Ordered);
+        assert_eq!(sessions.state_of(client(0)), RequestState::Ended, "the silent one was forgotten");
+        assert_eq!(sessions.state_of(client(1)), RequestState::Ordered);
     }
 
-    /// One client with a session number from the end of the range, or a clock that once stood in 2099, and then as many names as
-    /// are remembered.
+    /// One client uses a session number from the end of the range, or has a clock set to 2099. Then it uses enough
+    /// identities to evict all clients.
     #[test]
     fn no_session_number_shuts_out_those_who_come_later() {
         let named = |n: u64| {
@@ -279,7 +282,7 @@ mod tests {
         assert!(sessions.order(of(member, now, 1), InstanceId(1)));
         assert!(!sessions.reaches(of(named(1), u64::MAX, 1)), "such a request is not admitted");
         let mut instance = 1;
-        // The highest numbers that are taken, again and again.
+        // Uses the highest accepted numbers repeatedly.
         for round in 0..3 {
             let highest = sessions.floor.0.max(SESSION_LEAP_MAX) + SESSION_STEP_MAX;
             for n in 1..=CLIENTS_MAX as u64 + 1 {
@@ -289,13 +292,17 @@ mod tests {
             }
         }
         for client in [named(1 << 40), idle, member] {
-            assert_eq!(sessions.standing(of(client, now + 1, 1)), Standing::Ended, "by the clock it comes too late");
+            assert_eq!(
+                sessions.state_of(of(client, now + 1, 1)),
+                RequestState::Ended,
+                "by the clock it comes too late"
+            );
             let next = of(client, sessions.lowest_session(client).0, 1);
             assert!(sessions.reaches(next) && sessions.order(next, InstanceId(instance)), "{client:?} is shut out");
         }
     }
 
-    /// Whoever was promised something in a session that ends has to be looked after then, and at no other time.
+    /// Orphans must be collected exactly when a session ends.
     #[test]
     fn it_is_known_before_when_a_session_ends() {
         let mut random = fastrand::Rng::with_seed(22);
@@ -311,12 +318,12 @@ mod tests {
             let session = SessionId(instance / 4 + random.u64(1..20));
             let id = RequestId { client: named(name), session, sequence: Sequence(random.u64(1..6)) };
             let before: Vec<RequestId> =
-                used.iter().copied().filter(|id| sessions.standing(*id) != Standing::Ended).collect();
+                used.iter().copied().filter(|id| sessions.state_of(*id) != RequestState::Ended).collect();
             let ends_another = sessions.ends_another(id);
             if sessions.order(id, InstanceId(instance)) {
                 used.push(id);
             }
-            let has_ended = before.iter().any(|id| sessions.standing(*id) == Standing::Ended);
+            let has_ended = before.iter().any(|id| sessions.state_of(*id) == RequestState::Ended);
             assert_eq!(ends_another, has_ended, "{id} in instance {instance}");
             ended += u64::from(has_ended);
         }

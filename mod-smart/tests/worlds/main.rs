@@ -5,8 +5,10 @@ mod checkpoints;
 mod crash_only;
 mod founding;
 mod hand_over;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod normal_phase;
-mod probation;
+mod readmission;
 mod regency_change;
 mod return_under_load;
 mod tentative;

@@ -1,0 +1,196 @@
+//! The outputs of a replica: the actions that its host performs.
+
+use crate::certificate::{Proof, Vote};
+use crate::checkpoint::{CheckpointVote, StableCheckpoint};
+use crate::id::{Digest, Epoch, GroupId, InstanceId, Regency, ReplicaId, RequestId};
+use crate::message::Message;
+use crate::record::Record;
+use crate::request::Request;
+use crate::seal::{Sealed, Signer};
+use crate::synchronization::StopData;
+
+/// An effect that the host must perform for a replica.
+///
+/// **Actions run first to last. A [`Action::Persist`] is durable before any later `Sign`, `Send`, `Answer` or `Deliver`
+/// takes effect.** The host may collect further actions while the disk works, but nothing overtakes a barrier.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Make this record durable.
+    Persist(Record),
+    /// Sign this statement with the vote key and send it. If this replica is a recipient, the message comes back as an
+    /// event.
+    Sign(Recipients, Statement),
+    /// Send this message. Never fails: a lost message is resent in reply to a [`crate::message::Status`].
+    Send(Recipients, Message),
+    /// Send the client this answer to its request.
+    Answer(RequestId, Digest, Answer),
+    /// Give the application this decision. Called once for each instance, in order.
+    Deliver(Decision),
+    /// Give the application this batch, after all earlier ones but apart from the decided state. Its decision or
+    /// [`Action::Retract`] follows. Occurs only with [`crate::Limits::tentative`].
+    DeliverTentatively(Tentative),
+    /// Roll back all tentative deliveries that have not been decided since.
+    Retract,
+    /// Read decisions from `from` on out of the decision log, and send them to this replica with their proofs as one
+    /// [`Message::Decisions`] of bounded size.
+    SendDecisions {
+        /// The lagging replica.
+        to: ReplicaId,
+        /// The first instance it lacks.
+        from: InstanceId,
+    },
+    /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
+    /// durable asynchronously and then sends [`crate::Event::CheckpointTaken`]; recovery starts from the newest one.
+    /// The [`Record::Mark`] of this instance precedes it in the journal.
+    TakeCheckpoint {
+        /// The instance after which the state is taken.
+        instance: InstanceId,
+        /// The replicated part of the core, for [`crate::Recovered`].
+        sessions: bytes::Bytes,
+    },
+    /// This checkpoint is stable: keep the certificate beside the state, and both until a newer state has its
+    /// certificate.
+    KeepStable(StableCheckpoint),
+    /// Nothing in the journal before the [`Record::Mark`] of this instance is needed any more. Recovery starts from a
+    /// later checkpoint that is durable.
+    Truncate(InstanceId),
+    /// Read this chunk of the checkpoint after `instance`, if it is still kept, and send it as [`Message::Chunk`].
+    SendChunk {
+        /// The replica that requested the chunk.
+        to: ReplicaId,
+        /// The instance after which the checkpoint was taken.
+        instance: InstanceId,
+        /// The number of the chunk, from 0.
+        index: u32,
+    },
+    /// Complete a state transfer: make this state durable as the newest checkpoint, load it into the application, and
+    /// send [`crate::Event::StateInstalled`]. Nothing is delivered before that.
+    InstallState {
+        /// The certificate of the state.
+        checkpoint: StableCheckpoint,
+        /// The session windows, for [`crate::Recovered`].
+        sessions: bytes::Bytes,
+        /// The application's snapshot.
+        application: bytes::Bytes,
+    },
+    /// Report that a replica did something that no correct replica does.
+    Report(Misbehaviour),
+}
+
+/// The recipients of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipients {
+    /// Every replica of the view.
+    All,
+    /// Every replica of the view but this one.
+    Others,
+    /// Only the named replica.
+    One(ReplicaId),
+}
+
+/// A statement that a replica signs so that third parties can verify it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Statement {
+    /// WRITE or ACCEPT: a quorum of them is a certificate.
+    Vote(Vote),
+    /// STOPDATA: `n - f` of them are a SYNC.
+    StopData(StopData),
+    /// A checkpoint vote: a quorum of them is a stable checkpoint.
+    Checkpoint(CheckpointVote),
+}
+
+impl Statement {
+    /// Signs the statement and makes a message of it.
+    #[must_use]
+    pub fn sign(self, group: GroupId, me: ReplicaId, signer: &dyn Signer) -> Message {
+        match self {
+            Self::Vote(vote) => Message::Vote(vote.sign(group, me, signer)),
+            Self::StopData(data) => Message::StopData(data.sign(group, me, signer)),
+            Self::Checkpoint(vote) => Message::Checkpoint(vote.sign(group, me, signer)),
+        }
+    }
+}
+
+/// A replica's answer to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// Its body is durable here, or it has been ordered.
+    Held,
+    /// The pool is full; the client should resend later.
+    Overloaded,
+    /// Its number is at or beyond the end of its session's window; the client should resend later.
+    Window,
+    /// Its session has ended; it will never be ordered.
+    Stale,
+}
+
+/// A batch that a quorum has written: it will be decided, unless the regency ends too early.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tentative {
+    /// The instance that is about to decide it.
+    pub instance: InstanceId,
+    /// The regency in which the quorum wrote.
+    pub regency: Regency,
+    /// The requests to execute, in order, as in [`Decision::requests`].
+    pub requests: Vec<Sealed<Request>>,
+    /// How many requests of the batch were left out.
+    pub skipped: usize,
+}
+
+/// A decided batch, ready for the application.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The instance that decided the batch.
+    pub instance: InstanceId,
+    /// The epoch in which it was decided.
+    pub epoch: Epoch,
+    /// The quorum of ACCEPTs that proves the decision.
+    pub proof: Proof,
+    /// The requests to execute, in order. Duplicates and requests outside their session's window are left out, by a
+    /// rule that is the same on every replica.
+    pub requests: Vec<Sealed<Request>>,
+    /// How many requests of the batch were left out.
+    pub skipped: usize,
+}
+
+/// A report of misbehaviour, for logs and counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Misbehaviour {
+    /// The faulty replica.
+    pub replica: ReplicaId,
+    /// What the replica did.
+    pub kind: MisbehaviourKind,
+}
+
+/// The kinds of misbehaviour that the core can distinguish from network faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MisbehaviourKind {
+    /// Two proposals for one instance and epoch.
+    Equivocation,
+    /// A proposal from a replica that does not lead the epoch it names.
+    NotLeader,
+    /// A proposal that no correct leader makes: repeated requests, requests that were ordered before, too large.
+    InvalidBatch,
+    /// Two different votes of one kind for one instance and epoch.
+    DoubleVote,
+    /// A proposal that contradicts what the synchronization phase bound the instance to.
+    UnboundProposal,
+    /// A chunk, a batch or a state that does not match its digest.
+    LyingHelper,
+    /// The replica's state after an instance differs from the quorum's. A replica also reports this of itself.
+    Diverged,
+}
+
+impl std::fmt::Display for MisbehaviourKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Equivocation => "equivocation",
+            Self::NotLeader => "proposal by a replica that does not lead",
+            Self::InvalidBatch => "invalid batch",
+            Self::DoubleVote => "double vote",
+            Self::UnboundProposal => "proposal of another batch than the one bound",
+            Self::LyingHelper => "helper whose data is not what its digest says",
+            Self::Diverged => "state that is not the quorum's",
+        })
+    }
+}

@@ -1,0 +1,181 @@
+//! Catch-up: fetches missing decisions with their proofs from other replicas. A faulty source costs one retry.
+
+use super::{Replica, send};
+use crate::action::Action;
+use crate::allowance::Allowance;
+use crate::id::{Digest, InstanceId, ReplicaId, Time};
+use crate::limits::BODIES_SERVED_BYTES_MAX;
+use crate::message::{DecidedBatch, Message};
+use crate::record::{Decided, Record};
+use crate::seal::Sealed;
+
+/// A peer's last reported progress, with the rate limits on what it is sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PeerState {
+    pub(crate) delivered: InstanceId,
+    served: Option<(InstanceId, Time)>,
+    /// Replies to its probes.
+    pub(crate) probes: Allowance,
+    /// Chunks sent to it.
+    pub(crate) chunks: Allowance,
+    /// Bytes of bodies, batches and manifests.
+    pub(crate) bodies: Allowance,
+    /// Retransmissions to it.
+    pub(crate) repairs: Allowance,
+}
+
+/// The state of the current catch-up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CatchUp {
+    /// When to ask the next peer.
+    due: Option<Time>,
+    asked: Option<ReplicaId>,
+}
+
+impl CatchUp {
+    pub(crate) const fn deadline(&self) -> Option<Time> {
+        self.due
+    }
+
+    /// Whether a reply from this peer is awaited.
+    pub(crate) fn has_asked(&self, peer: ReplicaId) -> bool {
+        self.asked == Some(peer)
+    }
+
+    /// An instance was delivered normally. A catch-up that has not started yet is cancelled until there is new evidence
+    /// of lag.
+    pub(crate) const fn advanced(&mut self) {
+        if self.asked.is_none() {
+            self.due = None;
+        }
+    }
+}
+
+impl Replica {
+    /// Records the last delivery that a peer reports. A brief lag is normal, so catch-up starts only after a fetch
+    /// interval.
+    pub(super) fn note_peer_progress(&mut self, now: Time, peer: ReplicaId, delivered: InstanceId) {
+        self.peers.entry(peer).or_default().delivered = delivered;
+        if delivered > self.delivered && self.catch_up.due.is_none() {
+            self.catch_up.due = Some(now.after(self.limits.fetch_interval));
+        }
+    }
+
+    /// A peer sent a message about an instance far ahead, so it has delivered everything before that instance's window.
+    pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
+        let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
+        self.note_peer_progress(now, peer, delivered);
+        if self.catch_up.asked.is_none() {
+            self.ask_for_decisions(now, peer, actions);
+        }
+    }
+
+    pub(super) fn catch_up_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
+        if self.catch_up.due.is_none_or(|due| now < due) {
+            return;
+        }
+        if self.transfer.is_progressing(now) {
+            self.catch_up.due = Some(now.after(self.limits.fetch_interval));
+            return;
+        }
+        match self.next_source() {
+            Some(peer) => self.ask_for_decisions(now, peer, actions),
+            None => self.catch_up = CatchUp::default(),
+        }
+    }
+
+    /// Restarts the catch-up after a state transfer, with a peer that is still ahead.
+    pub(super) fn catch_up_anew(&mut self, now: Time, actions: &mut Vec<Action>) {
+        self.catch_up = CatchUp::default();
+        if let Some(peer) = self.next_source() {
+            self.ask_for_decisions(now, peer, actions);
+        }
+    }
+
+    /// Answers a lagging replica with decisions, or with a stable checkpoint if the log no longer has them. A replica
+    /// that has advanced since its last request is served at once, any other at most twice in a fetch interval. A
+    /// faulty replica can pretend to advance, so the host also limits the bytes per interval.
+    pub(super) fn on_fetch_decisions(
+        &mut self,
+        now: Time,
+        sender: ReplicaId,
+        from: InstanceId,
+        actions: &mut Vec<Action>,
+    ) {
+        if from > self.delivered || from.0 == 0 || sender == self.me {
+            return;
+        }
+        let interval = self.limits.fetch_interval;
+        let peer = self.peers.entry(sender).or_default();
+        if peer.served.is_some_and(|(earlier, at)| from <= earlier && now < at.after(interval / 2)) {
+            return;
+        }
+        peer.served = Some((from, now));
+        if from > self.checkpoints.log_start() {
+            actions.push(Action::SendDecisions { to: sender, from });
+        } else {
+            self.give_stable(now, sender, from, actions);
+        }
+    }
+
+    /// Sends the stable checkpoint, if it is of this instance or a later one. The manifest grows with the state, so it
+    /// is rate-limited.
+    pub(super) fn give_stable(&mut self, now: Time, to: ReplicaId, from: InstanceId, actions: &mut Vec<Action>) {
+        let state = self.checkpoints.to_give().filter(|(stable, _)| stable.instance() >= from);
+        let Some((stable, manifest)) = state else { return };
+        let given = &mut self.peers.entry(to).or_default().bodies;
+        if given.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
+            given.add(manifest.chunks() * size_of::<Digest>());
+            send(to, Message::Stable(stable.clone(), manifest.clone()), actions);
+        }
+    }
+
+    /// Delivers the decisions that continue this replica's sequence. Their proofs are already verified.
+    pub(super) fn on_decisions(
+        &mut self,
+        now: Time,
+        sender: ReplicaId,
+        decisions: Vec<DecidedBatch>,
+        actions: &mut Vec<Action>,
+    ) {
+        let before = self.delivered;
+        for decision in decisions {
+            if decision.proof.instance() == self.delivered.next() && !self.is_installing() {
+                self.deliver_learnt(now, decision, actions);
+            }
+        }
+        if self.delivered == before {
+            return;
+        }
+        self.catch_up = CatchUp::default();
+        self.open_next(now, actions);
+        self.deliver_ready(now, actions);
+        if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
+            self.ask_for_decisions(now, sender, actions);
+        }
+    }
+
+    /// Bodies are made durable before the decision that names them, as in the normal case.
+    fn deliver_learnt(&mut self, now: Time, decision: DecidedBatch, actions: &mut Vec<Action>) {
+        for request in decision.requests.iter().filter(|request| self.pending.body(request.digest()).is_none()) {
+            actions.push(Action::Persist(Record::Body(request.clone())));
+        }
+        let requests = decision.requests.iter().map(Sealed::digest).collect();
+        let decided = Decided { proof: decision.proof, requests };
+        self.deliver(now, decided, decision.requests, actions);
+        self.checkpoint_if_due(actions);
+    }
+
+    fn ask_for_decisions(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
+        self.catch_up.asked = Some(peer);
+        self.catch_up.due = Some(now.after(self.limits.fetch_interval));
+        send(peer, Message::FetchDecisions(self.delivered.next()), actions);
+    }
+
+    /// The next peer that reports being ahead, round-robin after the one asked last.
+    fn next_source(&self) -> Option<ReplicaId> {
+        let ahead = || self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered).map(|(id, _)| *id);
+        let after = ahead().find(|id| self.catch_up.asked.is_some_and(|asked| *id > asked));
+        after.or_else(|| ahead().next())
+    }
+}

@@ -1,0 +1,145 @@
+//! Detection of a leader that is slow but stays below the timeout.
+//!
+//! The reference is the *accept time*: from a WRITE certificate to the delivery, as the replicas report it to each
+//! other. The `f + 1`-th smallest report counts, so at least one correct replica measures no less. That is not enough
+//! against a malicious leader. If it delays one correct replica and withholds its own ACCEPT, every quorum has to wait,
+//! and all other replicas measure slow votes. So measurements under a leader raise its own limits only up to a cap.
+//! Higher limits also need measurements under `f` other leaders, so that one of the `f + 1` is correct.
+
+use std::time::Duration;
+
+use crate::id::{Regency, ReplicaId, Time};
+use crate::quorum::Voters;
+use crate::replica::Replica;
+
+/// The pace of the current leader over a window of instances.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    pub(super) since: Time,
+    instances: u64,
+    total: Duration,
+}
+
+/// What was measured in a regency.
+#[derive(Debug, Default)]
+pub(super) struct Measurement {
+    pub(super) accept_time: Duration,
+    /// Average over the last long window.
+    pub(super) pace: Option<Duration>,
+}
+
+impl Pace {
+    pub(super) fn beginning(now: Time) -> Self {
+        Self { since: now, ..Self::default() }
+    }
+
+    pub(super) fn add(&mut self, taken: Duration) {
+        self.instances += 1;
+        self.total += taken;
+    }
+
+    /// Returns the average if the window is complete, and starts the next window.
+    fn end(&mut self, now: Time, instances: u64) -> Option<Duration> {
+        if self.instances < instances || now < self.since.after(PACE_TIME_MIN) {
+            return None;
+        }
+        let ended = std::mem::replace(self, Self::beginning(now));
+        Some(ended.total / u32::try_from(ended.instances).unwrap_or(u32::MAX))
+    }
+}
+
+impl Replica {
+    /// The time from a certificate to the delivery that the group agrees on.
+    fn agreed_accept_time(&self) -> Duration {
+        let own = Duration::from_nanos(self.leader_timeout.accept_time);
+        let reports = self.leader_timeout.reports.iter().map(|(peer, time)| (Duration::from_nanos(*time), *peer));
+        self.confirmed(reports.chain([(own, self.me)]), Voters::NONE).unwrap_or(own)
+    }
+
+    /// The agreed accept time, capped so that the current leader cannot inflate it alone.
+    pub(super) fn trusted_accept_time(&self) -> Duration {
+        let agreed = self.agreed_accept_time();
+        let leader = [self.leader()].into_iter().collect();
+        if self.view.is_any_correct(leader) {
+            return agreed;
+        }
+        let others = self.measured_under_others().map(|(leader, measured)| (measured.accept_time, leader));
+        agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNSHOWN_MAX))
+    }
+
+    /// The smallest time at which the replicas that report it or less, together with `heard`, include a correct one.
+    fn confirmed(&self, times: impl Iterator<Item = (Duration, ReplicaId)>, mut heard: Voters) -> Option<Duration> {
+        let mut times: Vec<_> = times.collect();
+        times.sort_unstable();
+        let is_last = |witness| heard.insert(witness) && self.view.is_any_correct(heard);
+        times.iter().map(|(_, witness)| *witness).position(is_last).map(|at| times[at].0)
+    }
+
+    /// The measurements from the last regency of each other leader, where there are any.
+    fn measured_under_others(&self) -> impl Iterator<Item = (ReplicaId, &Measurement)> {
+        let current = self.regencies.current;
+        let oldest = Regency(current.0.saturating_sub(self.view.n() as u64 - 1));
+        self.leader_timeout
+            .measurements
+            .range(oldest..current)
+            .map(|(regency, measured)| (self.view.leader(*regency), measured))
+    }
+
+    /// Evaluates the windows that are complete.
+    pub(super) fn is_leader_slow(&mut self, now: Time) -> bool {
+        let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
+        let floor = self.limits.pace_floor.max(self.allowed());
+        let coarse = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_INSTANCE).max(floor);
+        let leads = self.leader() == self.me;
+        let leader_timeout = &mut self.leader_timeout;
+        let window = self.limits.pace_window << leader_timeout.doublings.min(PACE_DOUBLINGS_MAX);
+        let mut is_slow = false;
+        if let Some(average) = leader_timeout.pace.end(now, window) {
+            is_slow = average > coarse && !leads;
+            leader_timeout.doublings = if is_slow { leader_timeout.doublings + 1 } else { 0 };
+            leader_timeout.measurements.entry(regency).or_default().accept_time = agreed;
+        }
+        if let Some(average) = leader_timeout.long_pace.end(now, self.limits.pace_window * WINDOWS_PER_LONG_WINDOW) {
+            is_slow |= average > fine && !leads;
+            let measured = Measurement { accept_time: agreed, pace: Some(average) };
+            leader_timeout.measurements.insert(regency, measured);
+        }
+        while leader_timeout.measurements.len() > self.view.n() {
+            leader_timeout.measurements.pop_first();
+        }
+        is_slow
+    }
+
+    /// The configured allowance for every leader: a third more than `Limits::decision_time`.
+    fn allowed(&self) -> Duration {
+        self.limits.decision_time / 3 * 4
+    }
+
+    /// The limit on the average instance time over a long window: what the votes explain or, once every replica has
+    /// led, a third more than under the fastest other leader.
+    fn fine_limit(&self) -> Duration {
+        let fair = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_FAIR_INSTANCE);
+        let floor = self.limits.pace_floor.saturating_mul(2).max(self.allowed());
+        let had_all_turns = self.regencies.current.0 + 1 >= self.view.n() as u64;
+        let best =
+            self.measured_under_others().filter_map(|(_, measured)| measured.pace).min().filter(|_| had_all_turns);
+        fair.max(floor).max(best.map_or(Duration::ZERO, |best| best / 3 * 4))
+    }
+}
+
+/// An instance whose leader takes several times what the three phases need is slow.
+const ACCEPT_TIMES_PER_INSTANCE: u32 = 12;
+
+/// The three phases of an instance, plus one for the leader's own delivery, its disk sync and network jitter.
+const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
+
+/// The stricter limit is averaged over a longer window.
+const WINDOWS_PER_LONG_WINDOW: u64 = 8;
+
+/// An accept time up to this is trusted under any leader. It suits a group that spans one or two continents.
+const ACCEPT_TIME_UNSHOWN_MAX: Duration = Duration::from_millis(50);
+
+const PACE_DOUBLINGS_MAX: u32 = 8;
+
+/// The shortest window that gives a meaningful average.
+const PACE_TIME_MIN: Duration = Duration::from_secs(1);

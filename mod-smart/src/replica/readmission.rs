@@ -1,0 +1,338 @@
+//! Readmission after a disk loss: the replica is non-voting (*silent*) until it has passed all it may have signed.
+//!
+//! It probes all replicas for their progress. Two quorums, each including itself, give two bounds. *The last instance
+//! it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`. A quorum accepted
+//! that instance, and each of its members had delivered `alpha` less. So the highest delivery in a quorum of replies,
+//! plus twice `alpha`, is at or beyond every vote. *The last regency it can have entered:* entering a regency needs a
+//! quorum that asked for it, and a correct member of that quorum never reports less afterwards. So the highest regency
+//! in a quorum of replies is no lower. Any quorum will do, so the one with the lowest claims counts, and a faulty
+//! replica gains nothing by a high claim.
+//!
+//! A new member needs no bounds. If every other member has run since its own first start and never received a statement
+//! of this one, there is nothing to contradict.
+//!
+//! In crash-only mode an ACCEPT follows from a proposal alone, without a WRITE quorum, so a reply that reports no votes
+//! proves nothing. Only one replica at a time may have lost its disk. It waits until the replicas that have not replied
+//! are no quorum together with it, or until all report an empty history.
+//!
+//! The replica votes again when it has delivered the first bound, knows a stable checkpoint at or after it, has fetched
+//! the requests that it had promised (`promises.rs`), and is in a regency above the second bound. If only the regency
+//! is missing, it asks for one. Correct replicas grant that rarely, because a faulty replica may ask as well.
+//! `PROTOCOL.md#durability-checkpoints-state-transfer` has the safety argument.
+
+use std::collections::BTreeMap;
+
+use super::instance::Instance;
+use super::leader_timeout::StopReason;
+use super::{Replica, send};
+use crate::action::{Action, Recipients};
+use crate::id::{InstanceId, Regency, ReplicaId, Time};
+use crate::message::{Message, ProbeReply, Status};
+use crate::quorum::{View, Voters};
+use crate::record::{Record, Silence, Until};
+
+/// The readmission state of this replica, and its part in the readmission of others.
+#[derive(Debug, Default)]
+pub(crate) struct Readmission {
+    /// `None` while this replica may vote.
+    silent: Option<Silent>,
+    /// When it last asked for a regency on behalf of another replica.
+    granted: BTreeMap<ReplicaId, Time>,
+    /// The replicas that sent a message which they must remember, since this replica started.
+    heard: Voters,
+    /// Whether this replica has run before, so that `heard` may be incomplete.
+    has_past: bool,
+    /// The nonce of each replica's last answered probe.
+    answered: BTreeMap<ReplicaId, u64>,
+    /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
+    reborn: Voters,
+    /// Whether this replica was voting before its last restart, so that the group had begun, and its journal lacks the
+    /// answered probes.
+    spoke_before: bool,
+}
+
+/// The state of a non-voting replica.
+#[derive(Debug)]
+struct Silent {
+    silence: Silence,
+    /// The bounds from before the last restart, which are still valid.
+    known: Option<Until>,
+    answers: BTreeMap<ReplicaId, Answered>,
+    /// When to probe the replicas that have not replied.
+    due: Time,
+}
+
+/// An answer to the current probe.
+#[derive(Clone, Copy, Debug)]
+struct Answered {
+    is_pristine: bool,
+    is_stranger: bool,
+    delivered: InstanceId,
+    wants: Regency,
+}
+
+impl Readmission {
+    /// Restores the state from the journal.
+    pub(crate) fn recover(
+        silence: Option<Silence>,
+        has_past: bool,
+        me: ReplicaId,
+        answered: &[(ReplicaId, u64)],
+    ) -> Self {
+        let silent =
+            silence.map(|silence| Silent { silence, known: silence.until, answers: BTreeMap::new(), due: Time(0) });
+        let remembers = answered.iter().any(|(replica, _)| *replica == me);
+        let mut readmission = Self { spoke_before: has_past && silent.is_none() && !remembers, ..Self::default() };
+        for (replica, nonce) in answered {
+            readmission.answer(*replica, *nonce);
+        }
+        Self { silent, has_past, ..readmission }
+    }
+
+    /// Records a sender whose message shows that it is voting.
+    pub(crate) fn hear(&mut self, sender: ReplicaId, message: &Message) {
+        let speaks = match message {
+            Message::Status(status) => !status.is_silent,
+            Message::Propose(_) | Message::Vote(_) | Message::StopData(_) | Message::Checkpoint(_) => true,
+            _ => false,
+        };
+        if speaks {
+            self.heard.insert(sender);
+        }
+    }
+
+    /// Records an answered probe. Returns whether its nonce is new for this sender.
+    fn answer(&mut self, sender: ReplicaId, nonce: u64) -> bool {
+        let earlier = self.answered.insert(sender, nonce);
+        if earlier.is_some_and(|earlier| earlier != nonce) {
+            self.reborn.insert(sender);
+        }
+        earlier != Some(nonce)
+    }
+
+    /// Whether the sender has run before and lost its disk. In crash-only mode all members take part when a group
+    /// begins, so this is true of every later prober.
+    fn is_reborn(&self, sender: ReplicaId) -> bool {
+        self.spoke_before || self.reborn.contains(sender)
+    }
+
+    /// The STOP sent at this time expired without effect, so the replica that it was granted to may ask again.
+    pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
+        self.granted.retain(|_, at| Some(*at) != since);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.silent.as_ref().map(|silent| silent.due)
+    }
+
+    /// The journal record that restores the non-voting state.
+    pub(crate) fn record(&self) -> Option<Record> {
+        self.silent.as_ref().map(|silent| Record::Silent(silent.silence))
+    }
+}
+
+impl Silent {
+    /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
+    fn until(&self, me: ReplicaId, view: &View, instances_open_max: u64) -> Option<Until> {
+        // One proven delivery shows that the group has begun, even if other replies report an empty history.
+        let has_begun = self.answers.values().any(|answer| answer.delivered.0 > 0);
+        let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
+            true => 0,
+            false => answer.delivered.0.saturating_add(2 * instances_open_max),
+        };
+        let answers = || self.answers.iter();
+        let delivered = lowest_of_quorum(me, view, answers().map(|(id, answer)| (passed(answer), *id)).collect());
+        let regency = lowest_of_quorum(me, view, answers().map(|(id, answer)| (answer.wants.0, *id)).collect());
+        let told = delivered.zip(regency);
+        let told = told.map(|(at, in_)| Until { delivered: InstanceId(at), regency: Regency(in_) });
+        match (told, self.known) {
+            (Some(told), Some(known)) => {
+                Some(Until { delivered: told.delivered.min(known.delivered), regency: told.regency.min(known.regency) })
+            }
+            (told, known) => told.or(known),
+        }
+    }
+
+    /// Whether all other members replied that they never received a statement of this replica or, in crash-only mode,
+    /// that they have an empty history. Then no replica remembers anything that this one may have signed.
+    fn is_newcomer(&self, view: &View) -> bool {
+        let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
+        let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
+        self.answers.len() + 1 == view.n()
+            && (all(|answer| answer.is_stranger) || !view.has_writes() && all(knows_nothing))
+    }
+}
+
+/// The smallest number such that this replica and the replicas that report it or less are a quorum of witnesses.
+fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>) -> Option<u64> {
+    named.sort_unstable();
+    let mut voters: Voters = [me].into_iter().collect();
+    named.into_iter().find_map(|(number, replica)| {
+        voters.insert(replica);
+        view.is_quorum_of_witnesses(voters).then_some(number)
+    })
+}
+
+impl Replica {
+    /// Whether this replica is non-voting after a disk loss: it signs no vote, STOPDATA or checkpoint, and proposes
+    /// nothing. It sends STOP only for its own readmission.
+    #[must_use]
+    pub const fn is_silent(&self) -> bool {
+        self.readmission.silent.is_some()
+    }
+
+    /// Reports this replica's progress to a replica that lost its disk.
+    pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) {
+        let probes = &mut self.peers.entry(sender).or_default().probes;
+        if sender == self.me || !probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX) {
+            return;
+        }
+        // The sender has forgotten its STOP, so the STOP no longer counts.
+        self.regencies.forget_stop(sender);
+        let is_new = self.readmission.answer(sender, nonce);
+        // After the first delivery no reply depends on this record.
+        if is_new && !self.view.has_writes() && self.delivered.0 == 0 {
+            actions.push(Action::Persist(Record::Answered(sender, nonce)));
+        }
+        let is_reborn = self.readmission.is_reborn(sender);
+        let reply = ProbeReply {
+            nonce,
+            // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
+            is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
+            is_stranger: !self.readmission.has_past && !is_reborn && !self.readmission.heard.contains(sender),
+            delivered: self.history.last(self.delivered),
+            wants: self.regencies.highest_asked(),
+        };
+        // The offer goes first, so that the sender has it when the reply arrives.
+        self.offer_promised(now, sender, actions);
+        send(sender, Message::ProbeReply(reply), actions);
+    }
+
+    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the
+    /// prober may have forgotten needs a WRITE quorum, whose correct members have journalled their votes. Crash-only
+    /// mode has no such quorum, so there the replica must not have seen any instance at all.
+    fn is_pristine(&self) -> bool {
+        let is_untouched = match self.view.has_writes() {
+            true => !self.instances.values().any(Instance::has_voted),
+            false => self.instances.is_empty(),
+        };
+        self.delivered.0 == 0 && is_untouched
+    }
+
+    pub(super) fn on_probe_reply(&mut self, sender: ReplicaId, reply: &ProbeReply, actions: &mut Vec<Action>) {
+        let (me, open_max) = (self.me, self.limits.instances_open_max);
+        let Some(silent) = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce) else {
+            return;
+        };
+        let answered = Answered {
+            is_pristine: reply.is_pristine && reply.delivered.instance().0 == 0,
+            is_stranger: reply.is_stranger,
+            delivered: reply.delivered.instance(),
+            wants: reply.wants,
+        };
+        self.promises.note_answer(sender);
+        // The first reply counts, because a later one reports no less.
+        silent.answers.entry(sender).or_insert(answered);
+        let until = silent.until(me, &self.view, open_max);
+        if until != silent.silence.until {
+            silent.silence.until = until;
+            actions.push(Action::Persist(Record::Silent(silent.silence)));
+        }
+    }
+
+    /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
+    pub(super) fn probe(&self, peer: ReplicaId, actions: &mut Vec<Action>) {
+        let asking = self.readmission.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
+        if let Some(silent) = asking {
+            send(peer, Message::Probe(silent.silence.nonce), actions);
+        }
+    }
+
+    /// Probes all peers again, because each reply comes with an offer of the peer's pending requests.
+    pub(super) fn probe_again(&self, actions: &mut Vec<Action>) {
+        if let Some(silent) = &self.readmission.silent {
+            actions.push(Action::Send(Recipients::Others, Message::Probe(silent.silence.nonce)));
+        }
+    }
+
+    pub(super) fn probe_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let others = self.view.replicas().filter(|replica| *replica != self.me);
+        let Some(silent) = self.readmission.silent.as_mut().filter(|silent| now >= silent.due) else { return };
+        silent.due = now.after(self.limits.status_interval);
+        let is_awaited = |replica: &ReplicaId| !silent.answers.contains_key(replica) || self.promises.awaits(*replica);
+        for replica in others.filter(is_awaited) {
+            send(replica, Message::Probe(silent.silence.nonce), actions);
+        }
+        self.fetch_promised(actions);
+    }
+
+    /// Readmits this replica once all conditions hold. Called after each event.
+    pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let Some(silent) = &self.readmission.silent else { return };
+        if silent.is_newcomer(&self.view) {
+            return self.end_silence(now, actions);
+        }
+        let Some(until) = silent.silence.until else { return };
+        if self.delivered < until.delivered || self.checkpoints.stable_instance() < until.delivered {
+            return;
+        }
+        let is_founding = until.delivered.0 == 0 && silent.answers.len() + 1 < self.view.n();
+        if !self.holds_what_it_promised(now, is_founding, actions) {
+            return;
+        }
+        if self.regencies.current > until.regency {
+            // It does not know which messages it received before the disk loss.
+            self.readmission.has_past |= until.delivered.0 > 0;
+            return self.end_silence(now, actions);
+        }
+        let wish = until.regency.next();
+        if wish <= self.farthest_regency() && self.regencies.wants(self.me) < wish {
+            self.regencies.reason = Some(StopReason::Readmission);
+            self.want(now, wish, actions);
+            self.follow_stops(now, actions);
+            // If this replica is a quorum alone, the regency has just been entered.
+            self.end_silence_if_due(now, actions);
+        }
+    }
+
+    /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
+    fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
+        self.readmission.silent = None;
+        self.promises.end();
+        actions.push(Action::Persist(Record::Readmitted));
+        self.leader_timeout.restart(now);
+        if !self.regencies.is_synced() {
+            self.send_stop_data(actions);
+        }
+        actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
+        self.open_next(now, actions);
+        self.deliver_ready(now, actions);
+    }
+
+    /// A non-voting replica asks for a later regency in order to be readmitted. It cannot prove the need, so each
+    /// replica is granted this once per readmission interval.
+    pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
+        let current = self.regencies.current;
+        if !status.is_silent || status.wants <= current || self.is_silent() || !self.regencies.is_synced() {
+            return;
+        }
+        let interval = self.limits.readmission_interval;
+        let is_granted = self.readmission.granted.get(&sender).is_some_and(|at| now < at.after(interval));
+        if is_granted || self.regencies.wants(self.me) > current {
+            return;
+        }
+        self.readmission.granted.insert(sender, now);
+        self.regencies.reason = Some(StopReason::Readmission);
+        self.want(now, status.wants.min(self.farthest_regency()), actions);
+        self.follow_stops(now, actions);
+    }
+
+    /// No correct replica asks for a regency beyond this one on its own. The cap keeps a faulty replica from exhausting
+    /// the numbers.
+    fn farthest_regency(&self) -> Regency {
+        Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64))
+    }
+}
+
+/// A non-voting replica probes at its start, when the link comes up, and when it needs the offers. These can coincide.
+const PROBES_ANSWERED_MAX: usize = 4;
