@@ -13,17 +13,9 @@ use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
 
 use super::budget::{Budget, Share};
 use super::error::EIO;
-use super::segment::{self, BadRecord, Head, Kind, Record};
+use super::segment::{self, BadRecord, Head, Kind, Position, Record};
 use super::{LedgerError, summary};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
-
-/// Where a record is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub segment: u32,
-    pub offset: u32,
-    pub len: u32,
-}
 
 #[derive(Debug)]
 pub(super) struct Files {

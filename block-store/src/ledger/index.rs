@@ -1,7 +1,7 @@
 //! Where every block and its certificate are, and up to where the chain is certified without a gap.
 
 use super::Tip;
-use super::files::Position;
+use super::segment::Position;
 
 /// The places of one block.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,6 @@
 //!
 //! What no sync is known to have covered is written once more before anybody relies on it, see [`write_again`].
 
-use std::io::{self, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,9 +12,9 @@ use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
 use tracing::{debug, warn};
 
 use super::block::decode_header;
-use super::files::{Files, Position, Tail, explain};
+use super::files::{Files, Tail, explain};
 use super::index::Index;
-use super::segment::{self, BadRecord, FORMAT_VERSION, HEAD_BYTES, Head, HeadError, Kind, Record, Scanner};
+use super::segment::{self, BadRecord, FORMAT_VERSION, HEAD_BYTES, Head, HeadError, Kind, Position, Record};
 use super::summary::{self, Summary};
 use super::{LedgerError, Tip, damage};
 
@@ -112,7 +111,7 @@ fn read_records(
     index: &mut Index,
     summary: &mut Summary,
 ) -> Result<Scan, LedgerError> {
-    let (mut scanner, mut synced) = (scanner(file, len), HEAD_BYTES as u64);
+    let (mut scanner, mut synced) = (segment::scanner(file, len), HEAD_BYTES as u64);
     loop {
         let offset = scanner.offset();
         match scanner.next() {
@@ -128,30 +127,6 @@ fn read_records(
             Ok(None) => return Ok(Scan { end: offset, synced, bad: None }),
             Err(bad) => return Ok(Scan { end: offset, synced, bad: Some(bad) }),
         }
-    }
-}
-
-/// Reads the records of a segment file of so many bytes.
-pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
-    let input = Input { file, offset: HEAD_BYTES as u64, end: len };
-    // Most ledgers of a node with many channels are small, and a buffer is cleared before its first use.
-    let buffer = READ_BYTES.min(len as usize);
-    Scanner::new(BufReader::with_capacity(buffer, input), len)
-}
-
-/// A file from some offset on.
-struct Input {
-    file: Arc<dyn DiskFile>,
-    offset: u64,
-    end: u64,
-}
-
-impl Read for Input {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let len = buffer.len().min((self.end - self.offset) as usize);
-        self.file.read_at(self.offset, &mut buffer[..len]).map_err(|error| error.source)?;
-        self.offset += len as u64;
-        Ok(len)
     }
 }
 
@@ -216,6 +191,3 @@ fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, LedgerError> 
     let file = segment::create_segment(disk, &head)?;
     Ok(Tail { head, file, len: HEAD_BYTES as u64 })
 }
-
-/// Size of the reads while a segment is scanned.
-const READ_BYTES: usize = 1024 * 1024;

@@ -7,7 +7,7 @@
 //! that were durable have changed, which is damage. The salt, unknown to clients, keeps the content of a block from
 //! posing as such a statement.
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::sync::Arc;
 
 use aws_lc_rs::rand;
@@ -97,6 +97,14 @@ pub(super) struct Record {
     pub payload: Bytes,
 }
 
+/// Where a record is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub segment: u32,
+    pub offset: u32,
+    pub len: u32,
+}
+
 /// Writes a record and gives its length.
 pub(super) fn write_record(
     file: &dyn DiskFile,
@@ -182,6 +190,30 @@ impl<R: Read> Scanner<R> {
     }
 }
 
+/// Reads the records of a segment file of so many bytes.
+pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
+    let input = Input { file, offset: HEAD_BYTES as u64, end: len };
+    // Most ledgers of a node with many channels are small, and a buffer is cleared before its first use.
+    let buffer = READ_BYTES.min(len as usize);
+    Scanner::new(BufReader::with_capacity(buffer, input), len)
+}
+
+/// A file from some offset on.
+struct Input {
+    file: Arc<dyn DiskFile>,
+    offset: u64,
+    end: u64,
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = buffer.len().min((self.end - self.offset) as usize);
+        self.file.read_at(self.offset, &mut buffer[..len]).map_err(|error| error.source)?;
+        self.offset += len as u64;
+        Ok(len)
+    }
+}
+
 /// Why there is no good record at a place.
 #[derive(Debug)]
 pub(super) enum BadRecord {
@@ -253,6 +285,8 @@ fn decode_content(mut content: Bytes, checksum: u32) -> Result<Record, BadRecord
     Ok(Record { kind, number, payload: content })
 }
 
+/// Size of the reads while a segment is scanned.
+const READ_BYTES: usize = 1024 * 1024;
 const PREFIX: &str = "blocks-";
 const SUFFIX: &str = ".seg";
 const MAGIC: &[u8; 8] = b"ordblock";

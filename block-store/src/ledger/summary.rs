@@ -14,10 +14,9 @@ use bytes::{Buf, BufMut};
 use replica_host::disk::{Disk, DiskError};
 
 use super::block::decode_header;
-use super::files::Position;
 use super::index::Index;
-use super::segment::{self, Head, Kind, Record, SALT_BYTES};
-use super::{LedgerError, Tip, recovery};
+use super::segment::{self, Head, Kind, Position, Record, SALT_BYTES};
+use super::{LedgerError, Tip};
 
 /// The records of one segment, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl Summary {
         let file = disk.open(&segment::segment_name(number))?;
         let Ok(head) = segment::read_head(&*file)? else { return Ok(None) };
         let segment_bytes = file.len()?;
-        let (mut scanner, mut summary) = (recovery::scanner(file, segment_bytes), Self::default());
+        let (mut scanner, mut summary) = (segment::scanner(file, segment_bytes), Self::default());
         loop {
             let offset = scanner.offset();
             match scanner.next() {
