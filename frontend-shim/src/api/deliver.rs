@@ -35,6 +35,7 @@ use self::request::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
+use crate::api::grpc_frame::frame;
 use crate::api::received::{Received, Repute};
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedRequest, CountedWith};
@@ -236,5 +237,5 @@ impl<R> Drop for Session<R> {
 /// The gRPC message that carries a status.
 fn status_message(status: Status) -> Bytes {
     let response = DeliverResponse { r#type: Some(deliver_response::Type::Status(status.into())) };
-    crate::api::service::frame(&response.encode_to_vec())
+    frame(&response.encode_to_vec())
 }

@@ -13,13 +13,12 @@ mod connections;
 mod health;
 mod message_room;
 mod messages;
-mod throttle;
 mod transport;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
 use futures::stream::{Stream, StreamExt};
@@ -35,14 +34,15 @@ use tonic::body::Body;
 use self::connections::{Connection, Connections, OpenStream};
 use self::message_room::MessageRoom;
 use self::messages::{Bounds, Messages, Useful};
-use self::throttle::Throttle;
-pub use self::throttle::{ThrottledAs, Throttling};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
 use crate::admission::order::Submit;
 use crate::api::broadcast::BroadcastHandler;
 use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
+use crate::api::grpc_frame::put_frame;
+use crate::api::throttle::Throttle;
+pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::channels::Channels;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
@@ -204,19 +204,6 @@ impl Service {
             _ => tonic::Status::unimplemented("unknown service or method").into_http(),
         })
     }
-}
-
-/// The gRPC frame around an encoded message: not compressed, four bytes of length.
-pub(crate) fn frame(message: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(5 + message.len());
-    put_frame(&mut out, message);
-    out.freeze()
-}
-
-fn put_frame(out: &mut BytesMut, message: &[u8]) {
-    out.put_u8(0);
-    out.put_u32(message.len() as u32);
-    out.put_slice(message);
 }
 
 /// Frames small messages, and joins those that are there at the same time into one piece for the connection.

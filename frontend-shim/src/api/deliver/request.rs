@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::access::AccessReject;
 use crate::admission::authentication::Timing;
-use crate::api::service::ThrottledAs;
+use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
 use crate::limits::DELIVER_REQUEST_BYTES_MAX;
 

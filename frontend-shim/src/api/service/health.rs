@@ -5,6 +5,7 @@ use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
 use tonic::Status;
 
+use crate::api::grpc_frame::frame;
 use crate::api::received::Received;
 
 /// Answers the first message of a call. Items are whole gRPC messages.
@@ -20,7 +21,7 @@ where
         if !KNOWN.contains(&request.service.as_str()) {
             return Err(Status::not_found("unknown service"));
         }
-        Ok(super::frame(SERVING))
+        Ok(frame(SERVING))
     })
 }
 

@@ -275,6 +275,7 @@ mod tests {
 
     use super::*;
     use crate::api::allowance::Host;
+    use crate::api::grpc_frame::frame;
 
     /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were passed over, and an error at most.
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
@@ -301,7 +302,7 @@ mod tests {
     async fn messages_come_out_as_they_went_in_however_the_body_is_cut() {
         let sizes = [0, 1, 90_000, 7, 100_000, 120_000, 30, 100_001, 0];
         let sent: Vec<Bytes> = (1..).zip(sizes).map(|(fill, size)| vec![fill; size].into()).collect();
-        let body = sent.iter().map(|message| crate::api::service::frame(message)).collect::<Vec<_>>().concat();
+        let body = sent.iter().map(|message| frame(message)).collect::<Vec<_>>().concat();
         let expected: Vec<_> =
             sent.iter().map(|it| Ok(if it.len() > 100_000 { Err(it.len()) } else { Ok(it.clone()) })).collect();
         for piece in [3, 5, 1000, 64 * 1024, body.len()] {
@@ -311,7 +312,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_no_message_ends_the_stream() {
-        let good = crate::api::service::frame(b"good");
+        let good = frame(b"good");
         let too_long = [&[0][..], &150_001_u32.to_be_bytes()].concat();
         let cases = [
             (&too_long[..], Code::ResourceExhausted),

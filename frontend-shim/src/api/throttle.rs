@@ -51,19 +51,19 @@ impl ThrottledAs {
 
 /// The shares of all clients of a process.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     clients: Shares,
     organisations: Shares,
 }
 
 impl Throttle {
-    pub(super) fn new(throttling: Throttling) -> Self {
+    pub(crate) fn new(throttling: Throttling) -> Self {
         let shares = || Shares::new(throttling, SECOND);
         Self { clients: shares(), organisations: shares() }
     }
 
     /// Passes envelopes on as fast as their sender may send.
-    pub(super) fn slow<S, M, E>(
+    pub(crate) fn slow<S, M, E>(
         self: Arc<Self>,
         envelopes: S,
         sender: ThrottledAs,
