@@ -71,6 +71,10 @@ impl Refusal {
         Self { status, info: info.into() }
     }
 
+    fn unavailable(info: String) -> Self {
+        Self::new(Status::ServiceUnavailable, info)
+    }
+
     /// The answer to what a filter refuses, behind these words.
     pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
         let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
@@ -215,7 +219,7 @@ impl Ordinary {
         Stage::VerifyClient
             .within(|| self.unverified.finish(&self.config))
             .map_err(|reject| Refusal::filtered("", &reject))?;
-        channel.level().admit(&self.config, || unsupported)?;
+        channel.level().admit(&self.config, || unsupported).map_err(Refusal::unavailable)?;
         let envelope = canonical::canonicalize(self.envelope)
             .map_err(|error| Refusal::new(Status::BadRequest, error.to_string()))?;
         Ok(Order::Envelope { sequence: self.config.sequence(), envelope })

@@ -85,14 +85,17 @@ pub(crate) fn wrap_update_at(
     };
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
-    level.admit(config, || {
-        let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);
-        let of_content = first_release::of_signers(config, change.proposed()).or(first_release::of_config(&next));
-        of_content.or(of(&signer.creator())).or(update.signature_header().ok().and_then(|header| of(&header.creator)))
-    })?;
-    let unsigned = |why: String| Refusal::new(Status::ServiceUnavailable, why);
-    let wrapped =
-        wrap(&change, signer, nonce().map_err(unsigned)?, now).map_err(|error| unsigned(error.to_string()))?;
+    level
+        .admit(config, || {
+            let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);
+            let of_content = first_release::of_signers(config, change.proposed()).or(first_release::of_config(&next));
+            of_content
+                .or(of(&signer.creator()))
+                .or(update.signature_header().ok().and_then(|header| of(&header.creator)))
+        })
+        .map_err(Refusal::unavailable)?;
+    let wrapped = wrap(&change, signer, nonce().map_err(Refusal::unavailable)?, now)
+        .map_err(|error| Refusal::unavailable(error.to_string()))?;
     check_wrapped(config, &wrapped, moment)?;
     Ok(WrappedUpdate {
         sequence: config.sequence(),

@@ -38,9 +38,8 @@ use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
 use crate::api::received::{Received, Repute, UnderWay};
 use crate::channels::Channels;
-use crate::channels::traffic::{BroadcastTimes, CountedWith};
+use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, JUDGED_LONG_BYTES_MIN};
-use crate::process::status::Counters;
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
 #[derive(Clone)]

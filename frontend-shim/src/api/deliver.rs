@@ -38,8 +38,7 @@ use crate::admission::pool::ValidationPool;
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Received, Repute};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, CountedWith};
-use crate::process::status::Counters;
+use crate::channels::traffic::{CountedRequest, CountedWith, Counters};
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]

@@ -44,10 +44,10 @@ use crate::api::grpc_frame::put_frame;
 use crate::api::throttle::Throttle;
 pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::channels::Channels;
+use crate::channels::traffic::Counters;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
 };
-use crate::process::status::Counters;
 
 /// The gRPC services of a process; clones share everything.
 #[derive(Clone)]

@@ -8,9 +8,6 @@ use std::sync::{Mutex, PoisonError};
 use blockcutter::Level;
 use fabric_channel::ChannelConfig;
 use fabric_channel::first_release::{self, Unsupported};
-use fabric_proto::common::Status;
-
-use crate::admission::Refusal;
 
 /// What this process knows of the level at which a channel is ordered.
 #[derive(Debug, Default)]
@@ -61,16 +58,15 @@ impl ChannelLevel {
         &self,
         config: &ChannelConfig,
         unsupported: impl FnOnce() -> Option<Unsupported>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), String> {
         if self.in_force() > Level::FIRST {
             return Ok(());
         }
         let Some(what) = unsupported().filter(|_| self.is_readable(config)) else { return Ok(()) };
-        let info = format!(
+        Err(format!(
             "a certificate with {what} needs level 2, and channel {} is at level 1: set BFT.Ordering.Level to 2 on all its orderers",
             config.channel_id()
-        );
-        Err(Refusal::new(Status::ServiceUnavailable, info))
+        ))
     }
 
     fn is_readable(&self, config: &ChannelConfig) -> bool {

@@ -2,23 +2,24 @@
 //!
 //! A channel counts for itself, so that there are no more counts than channels; what names no channel of this process
 //! is counted together as [`UNKNOWN`], whatever name a client made up. Counting is a few atomic additions and decides
-//! nothing. [`Counters::traffic`](crate::process::status::Counters::traffic) gives all counts as plain values, for whoever
+//! nothing. [`Counters::traffic`] gives all counts as plain values, for whoever
 //! renders them.
 
+mod counters;
 mod histogram;
 
 use std::ops::Deref;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fabric_proto::common::{HeaderType, Status};
 use serde::Serialize;
 
+pub use self::counters::{Counters, CountersReport};
 use self::histogram::Histogram;
 pub use self::histogram::{BOUNDS_MICROS, HistogramSnapshot};
 use crate::channels::Channel;
-use crate::process::status::{Counters, add_one, load};
 
 /// The counts of one channel. They begin anew when a channel is removed and joined again.
 #[derive(Debug, Default)]
@@ -168,11 +169,19 @@ impl Drop for CountedRequest {
     }
 }
 
+fn add_one(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
+}
+
+fn load(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
+}
+
 /// The label of what has no better one; Fabric's.
 pub const UNKNOWN: &str = "unknown";
 
 /// The statuses a Broadcast answer may carry.
-pub(crate) const BROADCAST_STATUSES: [Status; 5] =
+const BROADCAST_STATUSES: [Status; 5] =
     [Status::Success, Status::BadRequest, Status::Forbidden, Status::InternalServerError, Status::ServiceUnavailable];
 
 const MESSAGE_TYPES: [HeaderType; 7] = [

@@ -11,8 +11,8 @@ use block_store::ledger::StoredBlock;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use crate::channels::traffic::Counters;
 use crate::limits::DELIVER_BYTES_IN_FLIGHT;
-use crate::process::status::Counters;
 
 #[derive(Debug)]
 pub(super) struct InFlight {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::process::status::{add_one, load};
+use super::{add_one, load};
 
 /// How many durations fell into each bucket. Only grows.
 #[derive(Debug, Default)]

@@ -1,0 +1,115 @@
+//! The counters of the client side over all channels.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use fabric_proto::common::Status;
+use serde::{Deserialize, Serialize};
+
+use super::{BROADCAST_STATUSES, ChannelTraffic, TrafficSnapshot, UNKNOWN, add_one, load};
+use crate::channels::Channels;
+
+/// What the client side counts. Only grows, except for bytes that wait.
+#[derive(Debug, Default)]
+pub struct Counters {
+    broadcast: [AtomicU64; BROADCAST_STATUSES.len()],
+    deliver_streams_opened: AtomicU64,
+    deliver_streams_closed: AtomicU64,
+    blocks_sent: AtomicU64,
+    connections_opened: AtomicU64,
+    connections_closed: AtomicU64,
+    deliver_bytes_in_flight: AtomicU64,
+    unknown: ChannelTraffic,
+}
+
+impl Counters {
+    /// An envelope was answered with this status.
+    pub fn on_broadcast_answered(&self, status: Status) {
+        if let Some(at) = BROADCAST_STATUSES.iter().position(|known| *known == status) {
+            add_one(&self.broadcast[at]);
+        }
+    }
+
+    /// A Deliver stream began.
+    pub fn on_deliver_opened(&self) {
+        add_one(&self.deliver_streams_opened);
+    }
+
+    /// A Deliver stream ended, whoever ended it.
+    pub fn on_deliver_closed(&self) {
+        add_one(&self.deliver_streams_closed);
+    }
+
+    /// A block, or its header with signatures, was given to a Deliver stream's connection.
+    pub fn on_block_sent(&self) {
+        add_one(&self.blocks_sent);
+    }
+
+    /// Bytes of blocks were given to a Deliver stream's connection.
+    pub(crate) fn on_bytes_given(&self, bytes: usize) {
+        self.deliver_bytes_in_flight.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// They were written, or their stream has ended.
+    pub(crate) fn on_bytes_gone(&self, bytes: usize) {
+        self.deliver_bytes_in_flight.fetch_sub(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// A client connected.
+    pub fn on_connection_opened(&self) {
+        add_one(&self.connections_opened);
+    }
+
+    /// A client's connection ended.
+    pub fn on_connection_closed(&self) {
+        add_one(&self.connections_closed);
+    }
+
+    /// What is counted with no channel, because it names none of this process.
+    pub(crate) const fn unknown_traffic(&self) -> &ChannelTraffic {
+        &self.unknown
+    }
+
+    /// The counts of every channel in the order of their names, and behind them those of what names none.
+    #[must_use]
+    pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
+        let channels = channels.list();
+        let known = channels.iter().map(|channel| channel.traffic().snapshot(channel.id().as_str()));
+        known.chain([self.unknown.snapshot(UNKNOWN)]).collect()
+    }
+
+    /// The counts now.
+    #[must_use]
+    pub fn report(&self) -> CountersReport {
+        let counts = BROADCAST_STATUSES.iter().zip(&self.broadcast);
+        CountersReport {
+            broadcast: counts.map(|(status, count)| (status.as_str_name().to_owned(), load(count))).collect(),
+            deliver_streams_opened: load(&self.deliver_streams_opened),
+            deliver_streams_closed: load(&self.deliver_streams_closed),
+            blocks_sent: load(&self.blocks_sent),
+            connections_opened: load(&self.connections_opened),
+            connections_closed: load(&self.connections_closed),
+            deliver_bytes_in_flight: load(&self.deliver_bytes_in_flight),
+        }
+    }
+}
+
+/// [`Counters`] at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountersReport {
+    /// Envelopes answered, by the name of the status.
+    pub broadcast: BTreeMap<String, u64>,
+    /// Deliver streams that began.
+    pub deliver_streams_opened: u64,
+    /// Deliver streams that ended.
+    pub deliver_streams_closed: u64,
+    /// Blocks given to Deliver streams.
+    pub blocks_sent: u64,
+    /// Client connections that began.
+    pub connections_opened: u64,
+    /// Client connections that ended.
+    pub connections_closed: u64,
+    /// Bytes of blocks that wait in Deliver streams for their clients to read.
+    #[serde(default)]
+    pub deliver_bytes_in_flight: u64,
+}

@@ -1,0 +1,77 @@
+//! The HTTP client of the status socket.
+
+use std::path::Path;
+
+use axum::http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use hyperlocal::{UnixConnector, Uri};
+
+use super::StatusReport;
+
+/// Asks the process that listens on the Unix socket `path` for its report.
+///
+/// # Errors
+/// [`FetchError`].
+pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {
+    let (code, body) = ask(path, Method::GET, "/status").await?;
+    if code != StatusCode::OK {
+        return Err(FetchError::Answer(code.as_u16()));
+    }
+    Ok(serde_json::from_slice(&body)?)
+}
+
+/// Asks the process that listens on the Unix socket `path` to do something, by the route that stands for it. Gives what it
+/// says about it, and whether it did it.
+///
+/// # Errors
+/// [`FetchError`]; not that it refused.
+pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
+    let (code, body) = ask(path, Method::POST, route).await?;
+    let text = String::from_utf8_lossy(&body).into_owned();
+    match code {
+        StatusCode::OK => Ok(Ok(text)),
+        StatusCode::CONFLICT => Ok(Err(text)),
+        other => Err(FetchError::Answer(other.as_u16())),
+    }
+}
+
+async fn ask(path: &Path, method: Method, route: &str) -> Result<(StatusCode, bytes::Bytes), FetchError> {
+    let client: Client<UnixConnector, Empty<bytes::Bytes>> = Client::builder(TokioExecutor::new()).build(UnixConnector);
+    let unreachable = |source: Box<dyn std::error::Error + Send + Sync>| FetchError::Unreachable {
+        path: path.display().to_string(),
+        source,
+    };
+    let uri: axum::http::Uri = Uri::new(path, route).into();
+    let request = Request::builder().method(method).uri(uri).body(Empty::new()).map_err(|e| unreachable(e.into()))?;
+    let response = client.request(request).await.map_err(|e| unreachable(e.into()))?;
+    let code = response.status();
+    let body = Limited::new(response.into_body(), REPORT_BYTES_MAX).collect().await.map_err(FetchError::Body)?;
+    Ok((code, body.to_bytes()))
+}
+
+/// Why there is no report.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// Nobody answers there.
+    #[error("nobody answers on {path}: {source}")]
+    Unreachable {
+        /// The socket.
+        path: String,
+        /// What went wrong.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// An answer other than 200.
+    #[error("the status request was answered with HTTP {0}")]
+    Answer(u16),
+    /// The answer broke off, or was too long.
+    #[error("the status report could not be read: {0}")]
+    Body(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The answer is no report.
+    #[error("the status report does not parse: {0}")]
+    Json(#[from] serde_json::Error),
+}
+
+/// Longest report a client of ours reads.
+const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
