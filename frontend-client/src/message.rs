@@ -79,3 +79,23 @@ pub fn decode_channel(reader: &mut Reader) -> Result<ChannelId, CodecError> {
     let text = std::str::from_utf8(&name).map_err(|_| refused())?;
     ChannelId::new(text).map_err(|_| refused())
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::GroupId;
+
+    use super::*;
+
+    #[test]
+    fn nodes_take_turns_with_bodies() {
+        let view = View::flat(GroupId([0; 32]), 4).unwrap();
+        let turns: Vec<u16> = (1..=5).map(|n| body_source(FrontendId([2; 32]), n, &view).0).collect();
+        assert_eq!(turns, [3, 0, 1, 2, 3]);
+        assert_eq!(body_source(FrontendId([255; 32]), u64::MAX, &view), ReplicaId((254 % 4) as u16), "no overflow");
+        let heavy = [1, 4].map(ReplicaId).into_iter().collect();
+        let weighted = View::weighted(GroupId([0; 32]), 1, 1, heavy).unwrap();
+        let turns: Vec<u16> = (1..=4).map(|n| body_source(FrontendId([2; 32]), n, &weighted).0).collect();
+        assert_eq!(turns, [4, 1, 4, 1], "the heavy ones");
+    }
+}

@@ -5,32 +5,31 @@
 //! pushed and that hashes to what the header says ([`frontend_client::body_search`]). A node that lies or is silent is named and
 //! counted and changes nothing else. The configuration that judges a block is the one in the ledger below it.
 
+mod assembly;
+mod error;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use block_store::body::read_body;
-use block_store::certificate::{PushVerifier, VerifierError};
-use block_store::certificate::{Signed, slot0};
+use block_store::certificate::{PushVerifier, Signed, VerifierError, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Heights, Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
-use fabric_proto::block::data_hash;
-use fabric_proto::common::{Block, BlockData, BlockHeader, OrdererBlockMetadata};
-use fabric_proto::metadata::block_metadata;
 use frontend_client::body_search::{BodySearch, Silence, search};
 use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX, WINDOW_BLOCKS_MIN, WINDOW_BYTES};
 use frontend_client::message::{Bodies, Push, body_source};
 use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::tally::{Certified, Tally};
 use mod_smart::{FrontendId, ReplicaId};
-use prost::Message as _;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::assembly::{assemble, check_body};
+pub(crate) use self::error::CollectorError;
 use crate::channels::{Channel, ChannelState};
 use crate::links::inbox::Inbox;
 
@@ -75,25 +74,6 @@ pub(crate) struct CollectorSetup {
     pub(crate) frontend: FrontendId,
     pub(crate) bodies: Bodies,
     pub(crate) stats: Arc<CollectorStats>,
-}
-
-/// Why a collector cannot go on. Our environment's fault, or the end of the channel in this group.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CollectorError {
-    #[error(transparent)]
-    Ledger(#[from] LedgerError),
-    #[error(transparent)]
-    History(#[from] HistoryError),
-    #[error(transparent)]
-    PushVerifier(#[from] VerifierError),
-    #[error("the ledger here holds another block {0} than the nodes have certified")]
-    Diverged(u64),
-    #[error("the certified block {0} has a metadata value without a last config block")]
-    Metadata(u64),
-    #[error("the ledger's task was ended")]
-    Ended,
-    #[error("{0}")]
-    Body(String),
 }
 
 /// What a look at the next block came to.
@@ -369,30 +349,6 @@ fn start_at(
 fn complain(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
     let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
     inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
-}
-
-fn check_body(body: &Bytes, expected: &[u8; 32]) -> Result<BlockData, String> {
-    let data = read_body(body)?;
-    if data_hash(&data.data) != *expected {
-        return Err("its hash is not the one in the header".to_owned());
-    }
-    Ok(data)
-}
-
-/// The whole block as every node writes it.
-fn assemble(number: u64, certified: &Certified<Signed>, data: BlockData) -> Result<Bytes, CollectorError> {
-    let malformed = || CollectorError::Metadata(number);
-    let value = OrdererBlockMetadata::decode(certified.value.clone()).map_err(|_| malformed())?;
-    let last_config = value.last_config.ok_or_else(malformed)?.index;
-    let mut metadata = block_metadata(last_config, value.consenter_metadata, Vec::new());
-    metadata.metadata[0] = slot0(&certified);
-    let header = BlockHeader {
-        number,
-        previous_hash: Bytes::copy_from_slice(&certified.previous_hash),
-        data_hash: Bytes::copy_from_slice(&certified.data_hash),
-    };
-    let block = Block { header: Some(header), data: Some(data), metadata: Some(metadata) };
-    Ok(block.encode_to_vec().into())
 }
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -39,7 +39,7 @@ pub const FRONTEND_TARGETS: TargetTable = &[
     ("frontend_shim::links::node_link", "frontend_shim::node_link"),
     ("frontend_shim::links::relay", "frontend_shim::relay"),
     ("frontend_shim::links::subscriptions", "frontend_shim::subscriptions"),
-    ("frontend_shim::process::config", "frontend_shim::config"),
+    ("frontend_shim::process::config::file", "frontend_shim::config"),
     ("frontend_shim::process::group_frontends", "frontend_shim::group_frontends"),
     ("frontend_shim::process::standalone", "frontend_shim::standalone"),
     ("replica_host::log::library_pace", "frontend_shim::library_pace"),

@@ -1,13 +1,13 @@
 //! Every message, its bytes, and bytes that are none.
 #![allow(clippy::unwrap_used)]
 
-use frontend_client::message::body_source;
-use mod_smart::Regency;
-use mod_smart::{FrontendId, View};
+use fabric_proto::ChannelId;
+use mod_smart::FrontendId;
 use proptest::prelude::*;
 use replica_host::net::framing::FrameReader;
 
 use super::*;
+use crate::links::frame::VERSION;
 
 fn channel() -> ChannelId {
     ChannelId::new("ch1").unwrap()
@@ -118,18 +118,6 @@ async fn names_that_are_no_channels_are_refused() {
         let refused = ToNode::decode(Frame { kind: kind::FETCH_BLOCK, payload: writer.finish() });
         assert_eq!(refused, Err(CodecError::Count(name.len() as u64)));
     }
-}
-
-#[test]
-fn nodes_take_turns_with_bodies() {
-    let view = View::flat(GroupId([0; 32]), 4).unwrap();
-    let turns: Vec<u16> = (1..=5).map(|n| body_source(FrontendId([2; 32]), n, &view).0).collect();
-    assert_eq!(turns, [3, 0, 1, 2, 3]);
-    assert_eq!(body_source(FrontendId([255; 32]), u64::MAX, &view), ReplicaId((254 % 4) as u16), "no overflow");
-    let heavy = [1, 4].map(ReplicaId).into_iter().collect();
-    let weighted = View::weighted(GroupId([0; 32]), 1, 1, heavy).unwrap();
-    let turns: Vec<u16> = (1..=4).map(|n| body_source(FrontendId([2; 32]), n, &weighted).0).collect();
-    assert_eq!(turns, [4, 1, 4, 1], "the heavy ones");
 }
 
 #[test]

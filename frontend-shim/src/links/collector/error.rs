@@ -1,0 +1,24 @@
+//! The reasons for which a collector stops.
+
+use block_store::certificate::VerifierError;
+use block_store::consenter_history::HistoryError;
+use block_store::ledger::LedgerError;
+
+/// Why a collector cannot go on. Our environment's fault, or the end of the channel in this group.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CollectorError {
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    #[error(transparent)]
+    PushVerifier(#[from] VerifierError),
+    #[error("the ledger here holds another block {0} than the nodes have certified")]
+    Diverged(u64),
+    #[error("the certified block {0} has a metadata value without a last config block")]
+    Metadata(u64),
+    #[error("the ledger's task was ended")]
+    Ended,
+    #[error("{0}")]
+    Body(String),
+}

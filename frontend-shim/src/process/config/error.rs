@@ -1,0 +1,98 @@
+//! Mistakes in the configuration of a standalone frontend.
+
+use std::io;
+use std::path::PathBuf;
+
+use block_store::group::GroupError;
+use fabric_channel::ConfigError;
+use fabric_proto::ChannelId;
+use replica_host::settings::{SettingKey, SettingsFlaw};
+use replica_host::tls::TlsError;
+
+use crate::identity::local_msp::KeyError;
+
+/// What is wrong with a configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    /// A file that cannot be read.
+    #[error("{}: {source}", path.display())]
+    Unreadable {
+        /// Which one.
+        path: PathBuf,
+        /// Why not.
+        source: io::Error,
+    },
+    /// Not the TOML that is documented.
+    #[error("{}: {source}", path.display())]
+    Syntax {
+        /// The configuration file.
+        path: PathBuf,
+        /// What is wrong, and where.
+        source: Box<toml::de::Error>,
+    },
+    /// A certificate or key.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The local MSP.
+    #[error(transparent)]
+    Msp(#[from] KeyError),
+    /// A listener with neither or both of `tcp` and `unix`, or with TLS on a Unix socket.
+    #[error("listener {0}: exactly one of `tcp` and `unix` is needed, and `tls` goes with `tcp` only")]
+    Listener(usize),
+    /// Nobody could connect.
+    #[error("there is no [[listen]]")]
+    NoListener,
+    /// Nothing could be served.
+    #[error("there is no [[channel]]")]
+    NoChannel,
+    /// A genesis file that is not a block.
+    #[error("{}: not a block: {source}", path.display())]
+    Block {
+        /// Which file.
+        path: PathBuf,
+        /// What the decoder said.
+        source: prost::DecodeError,
+    },
+    /// A block that no channel begins with.
+    #[error("{}: block {number} is not a genesis block, which has number 0", path.display())]
+    NotGenesis {
+        /// Which file.
+        path: PathBuf,
+        /// The block's number.
+        number: u64,
+    },
+    /// A genesis block of a channel that cannot be ordered.
+    #[error("{}: {source}", path.display())]
+    Config {
+        /// Which file.
+        path: PathBuf,
+        /// Why not.
+        source: Box<ConfigError>,
+    },
+    /// Consenters that are no ordering group.
+    #[error("{}: {source}", path.display())]
+    Group {
+        /// Which file.
+        path: PathBuf,
+        /// Why not.
+        source: GroupError,
+    },
+    /// Settings of the nodes that contradict themselves.
+    #[error("{}: ordering.{key} {source}", path.display())]
+    Ordering {
+        /// The configuration file.
+        path: PathBuf,
+        /// The setting.
+        key: SettingKey,
+        /// What is wrong with it.
+        source: SettingsFlaw,
+    },
+    /// Two genesis blocks for one channel.
+    #[error("{}: channel {channel} has a genesis block already", path.display())]
+    Twice {
+        /// The second file.
+        path: PathBuf,
+        /// The channel.
+        channel: ChannelId,
+    },
+}
