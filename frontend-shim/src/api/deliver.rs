@@ -16,6 +16,7 @@ mod access;
 mod in_flight;
 mod in_force;
 mod range;
+mod reject;
 mod request;
 
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use tracing::{debug, error};
 use self::access::Access;
 use self::in_flight::InFlight;
 use self::range::{Block, BlockRange};
-use self::request::RequestReject;
+use self::reject::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;

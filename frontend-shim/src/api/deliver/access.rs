@@ -1,9 +1,9 @@
 //! Whether the creator of a request may read now, and may still (contract §1.4, step 5 and the loop for each block).
 
-use fabric_channel::filters::{self, ReaderReject};
+use fabric_channel::filters;
 use fabric_proto::Envelope;
-use fabric_proto::common::Status;
 
+use super::reject::RequestReject;
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
 use crate::channels::Channel;
@@ -25,50 +25,30 @@ struct Judged {
     expires_at: Option<i64>,
 }
 
-/// Why no block is given.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AccessReject {
-    #[error("the creator's certificate has expired")]
-    Expired,
-    #[error(transparent)]
-    Reader(#[from] ReaderReject),
-    #[error("the request could not be judged")]
-    Panicked,
-}
-
-impl AccessReject {
-    pub fn status(&self) -> Status {
-        match self {
-            Self::Expired | Self::Reader(_) => Status::Forbidden,
-            Self::Panicked => Status::InternalServerError,
-        }
-    }
-}
-
 impl Access {
     pub fn new(request: Envelope, pool: ValidationPool, timing: Timing) -> Self {
         Self { request, pool, timing, judged: None }
     }
 
     /// Looks at the clock, and evaluates the policy if the configuration is another one than the last time.
-    pub async fn check(&mut self, channel: &Channel) -> Result<(), AccessReject> {
+    pub async fn check(&mut self, channel: &Channel) -> Result<(), RequestReject> {
         let config = channel.config();
         let sequence = config.sequence();
         let judged = match self.judged {
             Some(judged) if sequence <= judged.sequence => judged,
             _ => {
                 let request = self.request.clone();
-                let room = self.pool.acquire(request.bytes().len()).await.ok_or(AccessReject::Panicked)?;
+                let room = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
                 let judging = self.pool.run(room, move || {
                     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
                     filters::check_reader(&config, &request).map(|()| filters::expires_at(&config, creator))
                 });
-                let expires_at = judging.await.ok_or(AccessReject::Panicked)??;
+                let expires_at = judging.await.ok_or(RequestReject::Panicked)??;
                 *self.judged.insert(Judged { sequence, expires_at })
             }
         };
         if judged.expires_at.is_some_and(|end| self.timing.moment().is_after(end)) {
-            return Err(AccessReject::Expired);
+            return Err(RequestReject::Expired);
         }
         Ok(())
     }

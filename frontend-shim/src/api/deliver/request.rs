@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use fabric_proto::common::{ChannelHeader, Status};
+use fabric_proto::common::ChannelHeader;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::SeekErrorResponse;
 use fabric_proto::{Envelope, EnvelopeError};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 
-use super::access::AccessReject;
+use super::reject::RequestReject;
 use crate::admission::authentication::Timing;
 use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
@@ -56,44 +56,6 @@ pub enum TlsBinding {
         /// What requests must carry as `tls_cert_hash`.
         certificate_hash: [u8; 32],
     },
-}
-
-/// Why a request is not served.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RequestReject {
-    #[error("{0}")]
-    Unreadable(EnvelopeError),
-    #[error("the channel header has no timestamp")]
-    NoTimestamp,
-    #[error("the timestamp is too far from the clock here")]
-    Timestamp,
-    #[error("tls_cert_hash is not that of the client's certificate")]
-    Binding,
-    #[error("unknown channel")]
-    UnknownChannel,
-    #[error("the seek info does not parse: {0}")]
-    SeekInfo(prost::DecodeError),
-    #[error("the channel is in error")]
-    Unavailable,
-    #[error("{0} bytes are too many")]
-    TooLarge(usize),
-    #[error(transparent)]
-    Access(#[from] AccessReject),
-    #[error("the range begins or ends nowhere: {}", .0.as_str_name())]
-    Position(Status),
-}
-
-impl RequestReject {
-    /// The status that ends the stream.
-    pub fn status(&self) -> Status {
-        match self {
-            Self::UnknownChannel => Status::NotFound,
-            Self::Unavailable => Status::ServiceUnavailable,
-            Self::Access(reject) => reject.status(),
-            Self::Position(status) => *status,
-            _ => Status::BadRequest,
-        }
-    }
 }
 
 /// True if the client wants nothing from a channel that is in error; unknown numbers are taken as this.

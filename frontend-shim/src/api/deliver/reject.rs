@@ -1,0 +1,47 @@
+//! The reasons for which a Deliver request is not served, or no longer.
+
+use fabric_channel::filters::ReaderReject;
+use fabric_proto::EnvelopeError;
+use fabric_proto::common::Status;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestReject {
+    #[error("{0}")]
+    Unreadable(EnvelopeError),
+    #[error("the channel header has no timestamp")]
+    NoTimestamp,
+    #[error("the timestamp is too far from the clock here")]
+    Timestamp,
+    #[error("tls_cert_hash is not that of the client's certificate")]
+    Binding,
+    #[error("unknown channel")]
+    UnknownChannel,
+    #[error("the seek info does not parse: {0}")]
+    SeekInfo(prost::DecodeError),
+    #[error("the channel is in error")]
+    Unavailable,
+    #[error("{0} bytes are too many")]
+    TooLarge(usize),
+    #[error("the creator's certificate has expired")]
+    Expired,
+    #[error(transparent)]
+    Reader(#[from] ReaderReject),
+    #[error("the request could not be judged")]
+    Panicked,
+    #[error("the range begins or ends nowhere: {}", .0.as_str_name())]
+    Position(Status),
+}
+
+impl RequestReject {
+    /// The status that ends the stream.
+    pub fn status(&self) -> Status {
+        match self {
+            Self::UnknownChannel => Status::NotFound,
+            Self::Unavailable => Status::ServiceUnavailable,
+            Self::Expired | Self::Reader(_) => Status::Forbidden,
+            Self::Panicked => Status::InternalServerError,
+            Self::Position(status) => *status,
+            _ => Status::BadRequest,
+        }
+    }
+}
