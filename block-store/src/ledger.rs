@@ -23,6 +23,8 @@ mod recovery;
 mod response;
 mod segment;
 mod summary;
+#[cfg(test)]
+mod tests;
 mod weight;
 
 use std::io;

@@ -1,30 +1,12 @@
-//! The frontend by what others see of it: its sockets, its ledger, what it says to the nodes. One program for all, because
-//! each would be linked with the whole gRPC stack again.
+//! The frontend from outside: its sockets towards clients and nodes.
+//!
+//! All tests are one program, because each program links the whole gRPC stack.
 #![allow(clippy::unwrap_used)]
 
-mod broadcast;
-mod catching_up;
-mod certificates;
-mod chain;
-mod client_authorities;
-mod collecting;
-mod config_updates;
-mod corpus;
-mod corpus_deliver;
-mod deliver;
-mod directory;
-mod doors;
+mod api;
+mod connections;
 #[path = "../../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
-mod ledger;
-mod network;
-mod operator_limits;
-mod readers;
-mod relaying;
-mod sequencer;
-mod server;
+mod links;
 mod standalone;
-mod tentative;
-mod traffic;
-mod transport;
-mod wire;
+mod support;

@@ -26,8 +26,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
 use tonic::transport::Endpoint;
 
-use crate::chain;
-use crate::network::{FakeNode, Network, Unsigned, channel_id, eventually, flat};
+use crate::support::chain;
+use crate::support::network::{FakeNode, Network, Unsigned, channel_id, eventually, flat};
 
 struct World {
     network: Network,

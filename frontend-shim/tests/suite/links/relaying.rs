@@ -22,7 +22,7 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::network::{FakeNode, Network, channel_id, eventually};
+use crate::support::network::{FakeNode, Network, channel_id, eventually};
 
 const FOUR: [u16; 4] = [7050, 7051, 7052, 7053];
 

@@ -9,7 +9,7 @@ use frontend_client::message::Bodies;
 use frontend_shim::links::frame::ToFrontend;
 use prost::Message as _;
 
-use crate::network::{Network, eventually};
+use crate::support::network::{Network, eventually};
 
 /// A block as it was certified by a collector.
 struct Collected {

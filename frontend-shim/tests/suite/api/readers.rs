@@ -20,8 +20,8 @@ use frontend_shim::channels::Channel;
 use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
 
-use crate::chain::{self, CHANNEL, grow, orderer, signed, writer};
-use crate::server::{self, Accepting, PATIENCE, Reader, SILENCE, Said, Server, request_header, seek};
+use crate::support::chain::{self, CHANNEL, grow, orderer, signed, writer};
+use crate::support::server::{self, Accepting, PATIENCE, Reader, SILENCE, Said, Server, request_header, seek};
 
 const FOREVER: &str = "18446744073709551615";
 

@@ -14,10 +14,10 @@ use frontend_shim::channels::ChannelState;
 use futures::future::join_all;
 use prost::Message;
 
-use crate::chain::{
+use crate::support::chain::{
     self, CHANNEL, bare, creator, envelope_with, follow, grow, made_slot0, real, signed, slot0, writer,
 };
-use crate::server::{Accepting, PATIENCE, Reader, SILENCE, Said, Server, request, request_header, seek};
+use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, Said, Server, request, request_header, seek};
 
 const FOREVER: &str = "18446744073709551615";
 
@@ -46,7 +46,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 async fn the_seek_matrix_is_that_of_real_orderers() {
     let server = server(8);
     let client = server.tcp_client().await;
-    let table = include_str!("../data/seek_matrix.txt");
+    let table = include_str!("../../data/seek_matrix.txt");
     let cases = table.lines().filter(|line| !line.starts_with('#')).map(|line| {
         let client = client.clone();
         async move {

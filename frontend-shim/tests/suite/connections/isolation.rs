@@ -17,9 +17,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 use tonic::Streaming;
 
-use crate::broadcast::change_orderer_value;
-use crate::chain::{CHANNEL, envelope, grow};
-use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
+use crate::api::broadcast::change_orderer_value;
+use crate::support::chain::{CHANNEL, envelope, grow};
+use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
 
 const MIB: usize = 1024 * 1024;
 

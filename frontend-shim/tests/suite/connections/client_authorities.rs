@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 
-use crate::network::{Network, authority, leaf};
+use crate::support::network::{Network, authority, leaf};
 
 /// An organization of peers, and a client of it.
 struct Organization {

@@ -18,9 +18,9 @@ use frontend_shim::limits::UPDATES_BYTES_MAX;
 use futures::StreamExt as _;
 use prost::Message;
 
-use crate::chain::{CHANNEL, header_of, orderer, signed, writer};
-use crate::sequencer::Sequencer;
-use crate::server::{Accepting, PATIENCE, Server, envelopes};
+use crate::support::chain::{CHANNEL, header_of, orderer, signed, writer};
+use crate::support::sequencer::Sequencer;
+use crate::support::server::{Accepting, PATIENCE, Server, envelopes};
 
 /// A channel whose elements anybody may change who may write, with a cluster of one behind it.
 async fn world() -> (Server, Arc<Sequencer>) {

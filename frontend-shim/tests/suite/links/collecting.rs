@@ -10,8 +10,8 @@ use frontend_shim::links::counters::NodeCounters;
 use frontend_shim::links::frame::ToNode;
 use prost::Message as _;
 
-use crate::network::world::World;
-use crate::network::{self, Unsigned, channel_id, eventually, unsigned};
+use crate::support::network::world::World;
+use crate::support::network::{self, Unsigned, channel_id, eventually, unsigned};
 
 impl World {
     fn seen_of(&self, replica: usize) -> NodeCounters {

@@ -9,15 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use fabric_channel::{Bundle, ChannelConfig};
 use fabric_proto::common::Status;
-use fabric_proto::orderer::{ConsensusType, consensus_type::State};
+use fabric_proto::orderer::ConsensusType;
+use fabric_proto::orderer::consensus_type::State;
 use prost::Message as _;
 use serde_json::Value;
 
-use crate::wire::{Corpus, Net, Tally, decoded};
+use crate::support::wire::{Corpus, Net, Tally, decoded};
 
 #[tokio::test]
 async fn corpus_wire_broadcast() {
-    let mut corpus = Corpus::read("broadcast", include_bytes!("../data/corpus/wire.jsonl.zst"));
+    let mut corpus = Corpus::read("broadcast", include_bytes!("../../data/corpus/wire.jsonl.zst"));
     corpus.cases.sort_by_key(|case| (case["net"].as_str().unwrap().to_owned(), case["seq"].as_u64().unwrap()));
     let (mut nets, mut tally) = (BTreeMap::new(), Tally::default());
     for case in &corpus.cases {

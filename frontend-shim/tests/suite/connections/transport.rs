@@ -16,8 +16,8 @@ use frontend_shim::limits::{DELIVER_BYTES_IN_FLIGHT, MESSAGE_BYTES_MAX};
 use futures::future::{BoxFuture, join_all};
 use tonic::Streaming;
 
-use crate::chain::{self, CHANNEL, envelope, grow, made_slot0};
-use crate::server::{Accepting, PATIENCE, Reader, Said, Scripted, Server, envelopes, request, seek};
+use crate::support::chain::{self, CHANNEL, envelope, grow, made_slot0};
+use crate::support::server::{Accepting, PATIENCE, Reader, Said, Scripted, Server, envelopes, request, seek};
 
 const FOREVER: &str = "18446744073709551615";
 

@@ -27,8 +27,8 @@ use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 
-use crate::chain::{self, CHANNEL, creator, envelope, signed, writer};
-use crate::server::{Accepting, PATIENCE, SILENCE, Scripted, Server, envelopes};
+use crate::support::chain::{self, CHANNEL, creator, envelope, signed, writer};
+use crate::support::server::{Accepting, PATIENCE, SILENCE, Scripted, Server, envelopes};
 
 fn normal(data: &[u8]) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, data)

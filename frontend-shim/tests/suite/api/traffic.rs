@@ -8,8 +8,8 @@ use fabric_proto::common::{HeaderType, Status};
 use frontend_shim::channels::traffic::{TrafficSnapshot, UNKNOWN};
 use prost::Message as _;
 
-use crate::chain::{self, CHANNEL, envelope, envelope_with, signed, writer};
-use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, request, request_header, seek};
+use crate::support::chain::{self, CHANNEL, envelope, envelope_with, signed, writer};
+use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, request, request_header, seek};
 
 /// The counts of the channel, and those of what names none.
 fn traffic(server: &Server) -> (TrafficSnapshot, TrafficSnapshot) {

@@ -12,8 +12,8 @@ use frontend_shim::api::service::{Throttling, TransportLimits};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use tonic::Code;
 
-use crate::chain::{CHANNEL, envelope, grow};
-use crate::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
+use crate::support::chain::{CHANNEL, envelope, grow};
+use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
 
 fn normal(bytes: usize) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, &vec![7; bytes])

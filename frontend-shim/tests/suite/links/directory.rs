@@ -11,7 +11,7 @@ use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_MESH, ClientAuth, Spki, server_config};
 use tokio::net::TcpListener;
 
-use crate::network::Network;
+use crate::support::network::Network;
 
 /// Configurations that a test puts in force, and the directory that follows them.
 struct World {

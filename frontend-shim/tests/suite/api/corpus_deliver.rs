@@ -34,12 +34,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 
 use crate::folder;
-use crate::server::{Accepting, PATIENCE, Reader, SILENCE, position};
-use crate::wire::{self, Corpus, Tally, packed, parsed};
+use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, position};
+use crate::support::wire::{self, Corpus, Tally, packed, parsed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corpus_wire_deliver() {
-    let corpus = Corpus::read("deliver", include_bytes!("../data/corpus/wire-deliver.jsonl.zst"));
+    let corpus = Corpus::read("deliver", include_bytes!("../../data/corpus/wire-deliver.jsonl.zst"));
     let identities = Identities::read(&corpus);
     let mut nets = BTreeMap::new();
     for case in &corpus.cases {
@@ -211,7 +211,7 @@ struct Identities(BTreeMap<String, Value>);
 impl Identities {
     /// The packed ones, and those beside the cases.
     fn read(corpus: &Corpus) -> Self {
-        let mut all = packed(include_bytes!("../data/corpus/wire-identities.jsonl.zst"));
+        let mut all = packed(include_bytes!("../../data/corpus/wire-identities.jsonl.zst"));
         if let Some(folder) = &corpus.folder {
             all.extend(parsed(&folder::shared_lines(folder, "identities")));
         }
@@ -327,7 +327,8 @@ fn sign(signer: &Value, message: &[u8]) -> Result<Vec<u8>, &'static str> {
         return Ok(key.sign(message).as_ref().to_vec());
     }
     let digest = hex::encode(Sha256::digest(message));
-    let made = include_str!("../data/corpus/p384_signatures.txt").lines().find_map(|line| line.strip_prefix(&digest));
+    let made =
+        include_str!("../../data/corpus/p384_signatures.txt").lines().find_map(|line| line.strip_prefix(&digest));
     let made = made.ok_or("nobody here signs with a key on P-384")?;
     Ok(hex::decode(made.trim()).unwrap())
 }

@@ -9,8 +9,8 @@ use frontend_shim::links::frame::ToFrontend;
 use mod_smart::Regency;
 use prost::Message as _;
 
-use crate::network::world::World;
-use crate::network::{Unsigned, unsigned};
+use crate::support::network::world::World;
+use crate::support::network::{Unsigned, unsigned};
 
 const FIRST: Finality = Finality::Tentative(Regency(0));
 const SECOND: Finality = Finality::Tentative(Regency(1));

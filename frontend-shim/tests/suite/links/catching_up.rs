@@ -13,7 +13,7 @@ use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
-use crate::network::{Network, Unsigned, channel_id, flat};
+use crate::support::network::{Network, Unsigned, channel_id, flat};
 
 /// What the nodes share: a chain of which they have decided a growing part.
 struct Chain {

@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::Endpoint;
 
-use crate::chain;
+use crate::support::chain;
 
 /// One channel with a ledger, and the services over it.
 pub struct Server {

@@ -23,7 +23,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::folder;
-use crate::sequencer::Sequencer;
+use crate::support::sequencer::Sequencer;
 
 /// The cases of one kind, and what they need.
 pub struct Corpus {
@@ -44,7 +44,7 @@ impl Corpus {
                 (folder.display().to_string(), parsed(&cases), parsed(&fixtures))
             }
             None => {
-                let fixtures = packed(include_bytes!("../../data/corpus/wire-fixtures.jsonl.zst"));
+                let fixtures = packed(include_bytes!("../../../data/corpus/wire-fixtures.jsonl.zst"));
                 ("the packed copy".to_owned(), packed(packed_cases), fixtures)
             }
         };
@@ -149,7 +149,7 @@ impl Net {
 
 /// An orderer who may write to all of these channels.
 fn signer() -> Signer {
-    let certificate = Certificate::from_pem(include_bytes!("../../data/corpus/orderer0.crt")).unwrap();
-    let key = SigningKey::from_pem(include_bytes!("../../data/corpus/orderer0.key")).unwrap();
+    let certificate = Certificate::from_pem(include_bytes!("../../../data/corpus/orderer0.crt")).unwrap();
+    let key = SigningKey::from_pem(include_bytes!("../../../data/corpus/orderer0.key")).unwrap();
     Arc::new(SigningIdentity::new("BdMSP", certificate, Arc::new(key)))
 }

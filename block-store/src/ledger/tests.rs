@@ -1,4 +1,7 @@
 //! The ledger over real files: order, chaining, certificates, restart, torn tails, damage, bounds.
+#![allow(clippy::unwrap_used)]
+
+mod chain;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -6,14 +9,14 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use block_store::ledger::{Heights, Ledger, LedgerError, LedgerOptions, Missing, Tip};
 use bytes::Bytes;
 use fabric_proto::common::Block;
 use prost::Message;
 use replica_host::disk::MemDisk;
 use tempfile::TempDir;
 
-use crate::chain::{self, REAL, bare, fill, follow, grow, made_slot0, real, slot0};
+use self::chain::{REAL, bare, fill, follow, grow, made_slot0, real, slot0};
+use super::{Heights, Ledger, LedgerError, LedgerOptions, Missing, Tip};
 
 fn dir() -> TempDir {
     tempfile::tempdir().unwrap()

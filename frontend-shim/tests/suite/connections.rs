@@ -1,0 +1,6 @@
+//! What client connections may do, or take from others.
+
+mod client_authorities;
+mod isolation;
+mod operator_limits;
+mod transport;
