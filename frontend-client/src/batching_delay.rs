@@ -67,15 +67,15 @@ mod tests {
 
     /// What a bundle of somebody who is alone waits after so many acknowledgements of each of these kinds.
     fn wait_after(acknowledgements: &[(u32, Duration)]) -> Duration {
-        let (mut pace, mut now) = (BatchingDelay::default(), Instant::now());
+        let (mut delay, mut now) = (BatchingDelay::default(), Instant::now());
         for &(count, took) in acknowledgements {
             for _ in 0..count {
                 now += MS;
-                pace.on_held(took, now);
+                delay.on_held(took, now);
             }
         }
-        pace.on_sent(now);
-        pace.waits_until(now + BATCH_FOLLOWED_WITHIN, now).map_or(Duration::ZERO, |until| until - now)
+        delay.on_sent(now);
+        delay.waits_until(now + BATCH_FOLLOWED_WITHIN, now).map_or(Duration::ZERO, |until| until - now)
     }
 
     #[test]
@@ -102,23 +102,23 @@ mod tests {
 
     #[test]
     fn the_wait_is_over_when_it_is_over() {
-        let mut pace = BatchingDelay::default();
+        let mut delay = BatchingDelay::default();
         let now = Instant::now();
-        pace.on_held(MS, now);
-        (0..100).for_each(|_| pace.on_held(21 * MS, now));
-        pace.on_sent(now);
-        assert!(pace.waits_until(now, now).is_some() && pace.waits_until(now, now + BATCH_WAIT_MAX).is_none());
+        delay.on_held(MS, now);
+        (0..100).for_each(|_| delay.on_held(21 * MS, now));
+        delay.on_sent(now);
+        assert!(delay.waits_until(now, now).is_some() && delay.waits_until(now, now + BATCH_WAIT_MAX).is_none());
     }
 
     #[test]
-    fn who_comes_right_behind_a_bundle_waits_for_company_and_who_is_alone_does_not() {
-        let (mut pace, now) = (BatchingDelay::default(), Instant::now());
-        pace.on_held(MS, now);
-        assert_eq!(pace.waits_until(now, now), None, "nothing has left yet");
-        pace.on_sent(now);
-        assert_eq!(pace.waits_until(now + MS, now + MS), Some(now + BATCHES_APART));
-        assert_eq!(pace.waits_until(now + MS, now + BATCHES_APART), None, "it has waited");
+    fn an_envelope_right_after_a_batch_is_delayed_and_a_lone_one_is_not() {
+        let (mut delay, now) = (BatchingDelay::default(), Instant::now());
+        delay.on_held(MS, now);
+        assert_eq!(delay.waits_until(now, now), None, "nothing has left yet");
+        delay.on_sent(now);
+        assert_eq!(delay.waits_until(now + MS, now + MS), Some(now + BATCHES_APART));
+        assert_eq!(delay.waits_until(now + MS, now + BATCHES_APART), None, "it has waited");
         let later = now + BATCH_FOLLOWED_WITHIN;
-        assert_eq!(pace.waits_until(later, later), None);
+        assert_eq!(delay.waits_until(later, later), None);
     }
 }

@@ -50,7 +50,7 @@ pub struct InFlight<W, K, L> {
     /// The lowest session that each node has last said to be open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
-    pace: BatchingDelay,
+    delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
 
@@ -125,7 +125,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             stale: Voters::NONE,
             lowest_open,
             resend_due: None,
-            pace: BatchingDelay::default(),
+            delay: BatchingDelay::default(),
             counters,
         }
     }
@@ -139,7 +139,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// Until when a bundle that is not full, whose first envelope came at `first`, should wait for more, if it should.
     pub fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
-        self.pace.waits_until(first, now)
+        self.delay.waits_until(first, now)
     }
 
     /// The requests that are not held yet, in the order of their numbers.
@@ -167,7 +167,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.requests.insert(sequence, request);
         self.unheld.insert(sequence);
         self.resend_due.get_or_insert(now + RESEND_AFTER);
-        self.pace.on_sent(now);
+        self.delay.on_sent(now);
         self.counters.sent.fetch_add(1, Ordering::Relaxed);
         self.count();
     }
@@ -303,7 +303,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         let mut waiters = Vec::new();
         if !request.is_settled && self.view.is_any_correct(request.held) {
             request.is_settled = true;
-            self.pace.on_held(now.saturating_duration_since(request.sent_at), now);
+            self.delay.on_held(now.saturating_duration_since(request.sent_at), now);
             waiters = std::mem::take(&mut request.waiters);
             self.unheld.remove(&sequence);
             self.settled_bytes += request.frame.len();

@@ -18,12 +18,12 @@ pub(crate) struct BatchQueue<I, O> {
 }
 
 struct Waiting<I, O> {
-    pieces: VecDeque<Piece<I, O>>,
+    items: VecDeque<Item<I, O>>,
     /// Jobs in the pool that will come for them, at most one for each thread.
     jobs: usize,
 }
 
-struct Piece<I, O> {
+struct Item<I, O> {
     input: I,
     /// Given back when the piece is done.
     _room: OwnedSemaphorePermit,
@@ -33,7 +33,7 @@ struct Piece<I, O> {
 impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     /// Nothing waits yet.
     pub(crate) fn new(pool: ValidationPool) -> Self {
-        Self { pool, waiting: Arc::new(Mutex::new(Waiting { pieces: VecDeque::new(), jobs: 0 })) }
+        Self { pool, waiting: Arc::new(Mutex::new(Waiting { items: VecDeque::new(), jobs: 0 })) }
     }
 
     /// Has this done by `work`, which is to do the same for each piece, whoever brings it, and to keep their order. `None` if it panicked over
@@ -45,19 +45,19 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         work: impl Fn(Vec<I>) -> Vec<O> + Send + 'static,
     ) -> BoxFuture<'static, Option<O>> {
         let (done, result) = oneshot::channel();
-        let piece = Piece { input, _room: room, done };
+        let item = Item { input, _room: room, done };
         if self.pool.threads() == 0 {
-            do_together(vec![piece], work);
-        } else if self.wait(piece) {
+            run_batch(vec![item], work);
+        } else if self.wait(item) {
             self.clone().start_job(work);
         }
         Box::pin(async move { result.await.ok() })
     }
 
     /// Puts a piece behind the others. Says if there is a thread that no job has been started for.
-    fn wait(&self, piece: Piece<I, O>) -> bool {
+    fn wait(&self, item: Item<I, O>) -> bool {
         let mut waiting = self.lock();
-        waiting.pieces.push_back(piece);
+        waiting.items.push_back(item);
         let needs_job = waiting.jobs < self.pool.threads();
         waiting.jobs += usize::from(needs_job);
         needs_job
@@ -66,8 +66,8 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     fn start_job(self, work: impl Fn(Vec<I>) -> Vec<O> + Send + 'static) {
         let pool = self.pool.clone();
         pool.spawn(move || {
-            do_together(self.take_share(), &work);
-            if self.goes_on() {
+            run_batch(self.take_batch(), &work);
+            if self.has_more() {
                 // Behind what else the threads have to do.
                 self.start_job(work);
             }
@@ -75,19 +75,19 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     }
 
     /// Nothing, if another job has taken the last.
-    fn take_share(&self) -> Vec<Piece<I, O>> {
+    fn take_batch(&self) -> Vec<Item<I, O>> {
         let mut waiting = self.lock();
         // The job that asks is one of them.
-        let share = waiting.pieces.len().div_ceil(waiting.jobs).min(TOGETHER_MAX);
-        waiting.pieces.drain(..share).collect()
+        let share = waiting.items.len().div_ceil(waiting.jobs).min(BATCH_MAX);
+        waiting.items.drain(..share).collect()
     }
 
     /// Ends a job if nothing waits.
-    fn goes_on(&self) -> bool {
+    fn has_more(&self) -> bool {
         let mut waiting = self.lock();
-        let goes_on = !waiting.pieces.is_empty();
-        waiting.jobs -= usize::from(!goes_on);
-        goes_on
+        let has_more = !waiting.items.is_empty();
+        waiting.jobs -= usize::from(!has_more);
+        has_more
     }
 
     /// No code panics while it holds the lock, so the queue is whole.
@@ -96,26 +96,26 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     }
 }
 
-fn do_together<I: Clone, O>(pieces: Vec<Piece<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
-    if pieces.is_empty() {
+fn run_batch<I: Clone, O>(items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
+    if items.is_empty() {
         return;
     }
-    let inputs = pieces.iter().map(|piece| piece.input.clone()).collect();
+    let inputs = items.iter().map(|item| item.input.clone()).collect();
     if let Some(results) = unless_it_panics(|| work(inputs)) {
-        for (piece, result) in pieces.into_iter().zip(results) {
-            piece.finish(result);
+        for (item, result) in items.into_iter().zip(results) {
+            item.finish(result);
         }
         return;
     }
     // One of them must not cost the others their results: each on its own.
-    for piece in pieces {
-        if let Some(result) = unless_it_panics(|| work(vec![piece.input.clone()]).pop()).flatten() {
-            piece.finish(result);
+    for item in items {
+        if let Some(result) = unless_it_panics(|| work(vec![item.input.clone()]).pop()).flatten() {
+            item.finish(result);
         }
     }
 }
 
-impl<I, O> Piece<I, O> {
+impl<I, O> Item<I, O> {
     fn finish(self, result: O) {
         // Who has gone does not want to know.
         let _ = self.done.send(result);
@@ -133,7 +133,7 @@ impl<I, O> Clone for BatchQueue<I, O> {
 }
 
 /// More at once save little, and the first of them would wait longer for its answer.
-const TOGETHER_MAX: usize = 16;
+const BATCH_MAX: usize = 16;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -145,9 +145,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn every_piece_is_done_and_a_panic_costs_only_the_piece_that_it_is_over() {
+    async fn every_item_is_processed_and_a_panic_loses_only_its_own_item() {
         let pool = ValidationPool::start();
-        let gathered = BatchQueue::new(pool.clone());
+        let queue = BatchQueue::new(pool.clone());
         let most = Arc::new(AtomicUsize::new(0));
         let mut results = Vec::new();
         for number in 0..1000 {
@@ -156,12 +156,12 @@ mod tests {
                 most.fetch_max(numbers.len(), Ordering::Relaxed);
                 numbers.into_iter().map(|number| if number == 500 { panic!("a bug") } else { number * 2 }).collect()
             };
-            results.push(gathered.run(pool.acquire(1).await.unwrap(), number, work));
+            results.push(queue.run(pool.acquire(1).await.unwrap(), number, work));
         }
         let expected = (0..1000).map(|number| (number != 500).then_some(number * 2));
         assert_eq!(join_all(results).await, Vec::from_iter(expected));
-        assert!(most.load(Ordering::Relaxed) <= TOGETHER_MAX);
-        assert!(gathered.lock().pieces.is_empty());
+        assert!(most.load(Ordering::Relaxed) <= BATCH_MAX);
+        assert!(queue.lock().items.is_empty());
         drop(pool.acquire(usize::MAX).await.unwrap());
     }
 }

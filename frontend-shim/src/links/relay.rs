@@ -69,7 +69,7 @@ pub(crate) struct RelayTask {
     queue: VecDeque<Waiting>,
     queued_bytes: usize,
     /// Until when the queue waits to become a larger bundle.
-    gathers_until: Option<Instant>,
+    batches_until: Option<Instant>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
     /// Has the last session that there can be ended?
@@ -114,7 +114,7 @@ pub(crate) fn relay(
         links,
         queue: VecDeque::new(),
         queued_bytes: 0,
-        gathers_until: None,
+        batches_until: None,
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
@@ -187,7 +187,7 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let deadline = self.table.deadline().into_iter().chain(self.gathers_until).chain(self.sessions.due()).min();
+            let deadline = self.table.deadline().into_iter().chain(self.batches_until).chain(self.sessions.due()).min();
             tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.waiting.recv_many(&mut arrived, TAKEN_AT_ONCE) => {
@@ -205,7 +205,7 @@ impl RelayTask {
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
             }
             self.begin_session_if_due(Instant::now());
-            self.send_bundles();
+            self.send_batches();
         }
     }
 
@@ -248,28 +248,28 @@ impl RelayTask {
         }
     }
 
-    fn send_bundles(&mut self) {
+    fn send_batches(&mut self) {
         let now = Instant::now();
         self.forget_given_up(now);
-        self.gathers_until = None;
+        self.batches_until = None;
         while self.table.has_room()
             && let Some(first) = self.queue.front().map(|first| first.since)
         {
             let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
             if !is_full && let Some(until) = self.table.waits_until(first, now) {
-                self.gathers_until = Some(until);
+                self.batches_until = Some(until);
                 return;
             }
-            let mut bundle = BundleBuilder::new();
+            let mut batch = BundleBuilder::new();
             let mut waiters = Vec::new();
-            while self.queue.front().is_some_and(|next| fits(&bundle, next))
+            while self.queue.front().is_some_and(|next| fits(&batch, next))
                 && let Some(next) = self.queue.pop_front()
             {
                 self.queued_bytes -= next.bytes();
-                push(&mut bundle, &next.channel, next.order);
+                push(&mut batch, &next.channel, next.order);
                 waiters.push(next.waiter);
             }
-            self.table.submit(bundle.finish(), waiters, now);
+            self.table.submit(batch.finish(), waiters, now);
         }
     }
 
@@ -282,24 +282,24 @@ impl RelayTask {
 }
 
 /// The first always does: what was admitted is within the bounds of a request's body.
-fn fits(bundle: &BundleBuilder, next: &Waiting) -> bool {
-    bundle.is_empty()
-        || (bundle.len() < BATCH_ENVELOPES_MAX
-            && bundle.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
-            && has_room_for(bundle, &next.channel, &next.order))
+fn fits(batch: &BundleBuilder, next: &Waiting) -> bool {
+    batch.is_empty()
+        || (batch.len() < BATCH_ENVELOPES_MAX
+            && batch.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
+            && has_room_for(batch, &next.channel, &next.order))
 }
 
-fn has_room_for(bundle: &BundleBuilder, channel: &ChannelId, order: &Order) -> bool {
+fn has_room_for(batch: &BundleBuilder, channel: &ChannelId, order: &Order) -> bool {
     match order {
-        Order::Envelope { sequence, envelope } => bundle.has_room_for(channel, *sequence, envelope),
-        Order::Config { envelope, .. } => bundle.has_room_for_config(channel, envelope),
+        Order::Envelope { sequence, envelope } => batch.has_room_for(channel, *sequence, envelope),
+        Order::Config { envelope, .. } => batch.has_room_for_config(channel, envelope),
     }
 }
 
-fn push(bundle: &mut BundleBuilder, channel: &ChannelId, order: Order) {
+fn push(batch: &mut BundleBuilder, channel: &ChannelId, order: Order) {
     match order {
-        Order::Envelope { sequence, envelope } => bundle.push(channel, sequence, envelope),
-        Order::Config { sequence, envelope } => bundle.push_config(channel, sequence, envelope),
+        Order::Envelope { sequence, envelope } => batch.push(channel, sequence, envelope),
+        Order::Config { sequence, envelope } => batch.push_config(channel, sequence, envelope),
     }
 }
 
