@@ -42,7 +42,7 @@ use crate::ledger::Ledger;
 #[derive(Debug)]
 pub struct PushVerifier {
     group: Arc<OrderingGroup>,
-    verifier: BlockVerifier,
+    blocks: BlockVerifier,
     /// Does the configuration say by which identity each consenter signs?
     names_signers: bool,
     /// The MSPs of the organisations that run orderers.
@@ -67,7 +67,7 @@ impl PushVerifier {
         let names_signers = config.consenters().iter().all(|consenter| consenter.identity.is_some());
         let organizations = config.orderer_organizations().values();
         let orderer_msps = organizations.map(|organization| organization.msp_id.clone()).collect();
-        Self { group, verifier: BlockVerifier::new(config), names_signers, orderer_msps }
+        Self { group, blocks: BlockVerifier::new(config), names_signers, orderer_msps }
     }
 
     /// The judge for the block after `last`: the configuration is the one in force there, which the ledger has.
@@ -107,11 +107,11 @@ impl PushVerifier {
 
     fn satisfy_policy<'a>(&self, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
         let signers: Vec<VerifiedSigner> = signers.into_iter().cloned().collect();
-        self.verifier.policy().is_satisfied(&signers)
+        self.blocks.policy().is_satisfied(&signers)
     }
 
     fn member(&self, signer: &VerifiedSigner) -> Option<ReplicaId> {
-        self.group.replica_of(self.verifier.signer_of(signer)?)
+        self.group.replica_of(self.blocks.signer_of(signer)?)
     }
 }
 
@@ -135,7 +135,7 @@ impl SignatureVerifier for PushVerifier {
 
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Signed, String> {
         let signature = MetadataSignature::decode(push.signature.clone()).map_err(|error| error.to_string())?;
-        let verifying = || self.verifier.verify_signature(header_der, &push.metadata_value, &signature);
+        let verifying = || self.blocks.verify_signature(header_der, &push.metadata_value, &signature);
         let signer = Stage::VerifyBlock.within(verifying).map_err(|reject| reject.to_string())?;
         if self.names_signers && self.member(&signer) != Some(replica) {
             return Err("it is another node's signature".to_owned());
@@ -169,30 +169,30 @@ impl CertificateVerifier {
     /// # Errors
     /// There is none, see [`VerifierError`].
     pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
-        PushVerifier::after(ledger, last, group).map(|(judge, _)| Self(judge))
+        PushVerifier::after(ledger, last, group).map(|(verifier, _)| Self(verifier))
     }
 
     /// Judges the content of the signatures slot of the block with this header.
     #[must_use]
     pub fn judge(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
-        let Self(judge) = self;
-        let members = judge.group.view().n();
+        let Self(verifier) = self;
+        let members = verifier.group.view().n();
         if slot0.signatures.len() > members {
             return Verdict::Wrong(format!("{} signatures of {members} nodes", slot0.signatures.len()));
         }
         let (der, mut signers) = (header.der(), Vec::new());
         for signature in &slot0.signatures {
-            match judge.verifier.verify_signature(&der, &slot0.value, signature) {
+            match verifier.blocks.verify_signature(&der, &slot0.value, signature) {
                 Ok(signer) if !signers.contains(&signer) => signers.push(signer),
-                Ok(_) if judge.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
+                Ok(_) if verifier.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
                 Ok(_) => {}
                 Err(reject) => return Verdict::Wrong(reject.to_string()),
             }
         }
-        let is_certified = if judge.names_signers {
-            judge.are_enough(signers.iter().filter_map(|signer| judge.member(signer)).collect(), &signers)
+        let is_certified = if verifier.names_signers {
+            verifier.are_enough(signers.iter().filter_map(|signer| verifier.member(signer)).collect(), &signers)
         } else {
-            judge.are_enough_unnamed(&signers)
+            verifier.are_enough_unnamed(&signers)
         };
         if is_certified { Verdict::Certified } else { Verdict::TooFew }
     }
@@ -217,15 +217,15 @@ mod tests {
     #[test]
     fn where_signers_are_not_named_only_those_of_organisations_that_run_orderers_count() {
         let config = ChannelConfig::from_block(&real(0)).unwrap();
-        let mut judge = PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()));
+        let mut verifier = PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()));
         let block = real(2);
         let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
         let der = block.header.unwrap().der();
-        let verify = |signature| judge.verifier.verify_signature(&der, &slot0.value, signature).unwrap();
+        let verify = |signature| verifier.blocks.verify_signature(&der, &slot0.value, signature).unwrap();
         let signers: Vec<_> = slot0.signatures.iter().map(verify).collect();
-        assert!(judge.are_enough_unnamed(&signers));
-        judge.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
+        assert!(verifier.are_enough_unnamed(&signers));
+        verifier.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
         assert!(signers.iter().all(|signer| signer.identity().msp_id() != "Org1MSP"));
-        assert!(judge.satisfy_policy(&signers) && !judge.are_enough_unnamed(&signers));
+        assert!(verifier.satisfy_policy(&signers) && !verifier.are_enough_unnamed(&signers));
     }
 }

@@ -88,14 +88,14 @@ impl<S: Clone> Tally<S> {
     pub fn count<'a>(
         &mut self,
         pushes: impl IntoIterator<Item = (ReplicaId, &'a Push)>,
-        judge: &impl SignatureVerifier<Signed = S>,
+        verifier: &impl SignatureVerifier<Signed = S>,
         mut complain: impl FnMut(ReplicaId, Misbehaviour, &str),
     ) -> Option<Certified<S>> {
         for (replica, push) in pushes {
-            if let Err((misbehaviour, what)) = self.examine(replica, push, judge) {
+            if let Err((misbehaviour, what)) = self.examine(replica, push, verifier) {
                 complain(replica, misbehaviour, &what);
             }
-            if let Some(certified) = self.certified(judge) {
+            if let Some(certified) = self.certified(verifier) {
                 for dissenter in self.dissenters(&certified).iter() {
                     complain(dissenter, Misbehaviour::WrongHeader, "it is not the certified one");
                 }
@@ -113,7 +113,7 @@ impl<S: Clone> Tally<S> {
         &mut self,
         replica: ReplicaId,
         push: &Push,
-        judge: &impl SignatureVerifier<Signed = S>,
+        verifier: &impl SignatureVerifier<Signed = S>,
     ) -> Result<(), (Misbehaviour, String)> {
         let examined = self.examined.entry(replica).or_default();
         let is_too_many = examined.len() >= REGENCIES_MAX && push.finality != Finality::Decided;
@@ -137,7 +137,7 @@ impl<S: Clone> Tally<S> {
             return Ok(());
         }
         let der = header_der(self.number, &push.previous_hash, &push.data_hash);
-        let signed = judge.verify(replica, &der, push).map_err(|what| (Misbehaviour::WrongSignature, what))?;
+        let signed = verifier.verify(replica, &der, push).map_err(|what| (Misbehaviour::WrongSignature, what))?;
         let candidate = self.candidate(push);
         candidate.support.add(replica, push.finality);
         candidate.signatures.insert(replica, signed);
@@ -145,9 +145,9 @@ impl<S: Clone> Tally<S> {
     }
 
     /// The header that is certified, if one is.
-    pub fn certified(&self, judge: &impl SignatureVerifier<Signed = S>) -> Option<Certified<S>> {
+    pub fn certified(&self, verifier: &impl SignatureVerifier<Signed = S>) -> Option<Certified<S>> {
         let (candidate, voters) =
-            self.candidates.iter().find_map(|candidate| Some((candidate, candidate.final_by(judge)?)))?;
+            self.candidates.iter().find_map(|candidate| Some((candidate, candidate.final_by(verifier)?)))?;
         let signatures = candidate.signatures.iter().filter(|(replica, _)| voters.contains(**replica));
         Some(Certified {
             previous_hash: self.previous_hash,
@@ -192,10 +192,10 @@ impl<S> Candidate<S> {
     }
 
     /// Those by whose signatures it is final, if it is: their signatures count together and certify it.
-    fn final_by(&self, judge: &impl SignatureVerifier<Signed = S>) -> Option<Voters> {
+    fn final_by(&self, verifier: &impl SignatureVerifier<Signed = S>) -> Option<Voters> {
         let is_final = |voters: &Voters| {
             let signed = self.signatures.iter().filter(|(replica, _)| voters.contains(**replica));
-            judge.certifies(*voters, signed.map(|(_, signed)| signed))
+            verifier.certifies(*voters, signed.map(|(_, signed)| signed))
         };
         self.support.together().find(is_final)
     }

@@ -106,9 +106,10 @@ pub struct Judged {
 /// configuration update milliseconds.
 #[must_use]
 pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
-    let mut cases: Vec<Case> = envelopes.into_iter().map(|bytes| Case::open(channels, bytes, rules)).collect();
-    Stage::VerifyClient.within(|| Unverified::verify_all(cases.iter_mut().filter_map(Case::unverified)));
-    let judged = cases.into_iter().map(Case::close).collect();
+    let mut validations: Vec<Validation> =
+        envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
+    Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
+    let judged = validations.into_iter().map(Validation::close).collect();
     report_disagreement();
     judged
 }
@@ -125,7 +126,7 @@ pub fn report_disagreement() {
 }
 
 /// An envelope that is being judged.
-struct Case {
+struct Validation {
     channel: Option<Arc<Channel>>,
     header_type: Option<i32>,
     /// With its channel, unless it is refused already.
@@ -145,7 +146,7 @@ struct Ordinary {
     unverified: Unverified,
 }
 
-impl Case {
+impl Validation {
     fn open(channels: &Channels, bytes: Bytes, rules: Rules<'_>) -> Self {
         let envelope = match Envelope::decode(bytes) {
             Ok(envelope) => envelope,

@@ -83,16 +83,16 @@ pub const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 
 /// Bytes of envelopes that are being judged or wait for it, over all streams; with so many no stream is read.
-pub const JUDGED_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Envelopes from this length on are judged apart from the others. Endorsed transactions have some thousand bytes.
-pub const JUDGED_LONG_BYTES_MIN: usize = 1024 * 1024;
+pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
-/// The same as [`JUDGED_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
-pub const JUDGED_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
+pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// What an envelope costs of that besides its own bytes, so that many tiny ones are bounded too.
-pub const JUDGED_OVERHEAD_BYTES: usize = 4 * 1024;
+pub const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
 /// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were wrapped
 /// into. Further ones are refused.

@@ -41,7 +41,7 @@ fn real(number: u64) -> (Vec<(ReplicaId, Push)>, Metadata, [u8; 32]) {
     (pushes.collect(), slot0.clone(), header.previous_hash[..].try_into().unwrap())
 }
 
-fn judge() -> PushVerifier {
+fn verifier() -> PushVerifier {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../frontend-shim/tests/data/chain/0.block");
     let genesis = Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap();
     let config = ChannelConfig::from_block(&genesis).unwrap();
@@ -50,16 +50,16 @@ fn judge() -> PushVerifier {
 
 #[test]
 fn real_blocks_are_certified_by_exactly_their_signers() {
-    let judge = judge();
+    let verifier = verifier();
     for number in 1..=4 {
         let (pushes, slot0, previous_hash) = real(number);
         let mut tally = Tally::new(number, previous_hash);
         for (replica, push) in &pushes {
-            assert_eq!(tally.certified(&judge), None, "a quorum is needed");
-            tally.examine(*replica, push, &judge).unwrap();
-            tally.examine(*replica, push, &judge).unwrap();
+            assert_eq!(tally.certified(&verifier), None, "a quorum is needed");
+            tally.examine(*replica, push, &verifier).unwrap();
+            tally.examine(*replica, push, &verifier).unwrap();
         }
-        let certified = tally.certified(&judge).unwrap();
+        let certified = tally.certified(&verifier).unwrap();
         assert_eq!(certified.voters, pushes.iter().map(|(replica, _)| *replica).collect());
         assert_eq!(certified.value, slot0.value);
         let is_in =
@@ -71,11 +71,11 @@ fn real_blocks_are_certified_by_exactly_their_signers() {
 
 #[test]
 fn a_signature_counts_for_its_signer_its_header_and_its_value_only() {
-    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
     let (signer, push) = &pushes[0];
     let examine = |replica: ReplicaId, push: &Push| {
         let mut tally = Tally::new(2, previous_hash);
-        let outcome = tally.examine(replica, push, &judge);
+        let outcome = tally.examine(replica, push, &verifier);
         assert!(tally.headers() == usize::from(outcome.is_ok()));
         outcome.map_err(|(misbehaviour, _)| misbehaviour)
     };
@@ -89,21 +89,21 @@ fn a_signature_counts_for_its_signer_its_header_and_its_value_only() {
     let changed = Push { previous_hash: [1; 32], ..push.clone() };
     assert_eq!(examine(*signer, &changed), Err(Misbehaviour::WrongHeader));
     let mut tally = Tally::new(3, previous_hash);
-    assert!(tally.examine(*signer, push, &judge).is_err(), "under another number");
+    assert!(tally.examine(*signer, push, &verifier).is_err(), "under another number");
 }
 
 /// WHEAT: thesis 5.3.2, and protocol.md, "Tentative blocks".
 #[test]
 fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
     use Finality::{Decided, Tentative};
-    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
     let (zero, one) = (Tentative(mod_smart::Regency(0)), Tentative(mod_smart::Regency(1)));
     let voters = |finalities: [Finality; 3]| {
         let mut tally = Tally::new(2, previous_hash);
         for ((replica, push), finality) in pushes.iter().zip(finalities) {
-            tally.examine(*replica, &Push { finality, ..push.clone() }, &judge).unwrap();
+            tally.examine(*replica, &Push { finality, ..push.clone() }, &verifier).unwrap();
         }
-        tally.certified(&judge).map(|certified| certified.voters.len())
+        tally.certified(&verifier).map(|certified| certified.voters.len())
     };
     assert_eq!(pushes.len(), 3);
     assert_eq!(voters([zero, zero, zero]), Some(3));
@@ -115,42 +115,42 @@ fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
 
 #[test]
 fn a_node_that_becomes_sure_is_believed_without_another_signature() {
-    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
     let regencies = [0, 1, 2].map(|regency| Finality::Tentative(mod_smart::Regency(regency)));
     let mut tally = Tally::new(2, previous_hash);
     for ((replica, push), finality) in pushes.iter().zip(regencies) {
-        tally.examine(*replica, &Push { finality, ..push.clone() }, &judge).unwrap();
+        tally.examine(*replica, &Push { finality, ..push.clone() }, &verifier).unwrap();
     }
     for (replica, push) in &pushes[..2] {
-        assert_eq!(tally.certified(&judge), None);
+        assert_eq!(tally.certified(&verifier), None);
         let again = Push { signature: Bytes::from_static(b"another"), ..push.clone() };
-        tally.examine(*replica, &again, &judge).unwrap();
+        tally.examine(*replica, &again, &verifier).unwrap();
     }
-    assert!(tally.certified(&judge).is_some());
+    assert!(tally.certified(&verifier).is_some());
 }
 
 #[test]
 fn a_tentative_push_that_follows_a_block_that_was_taken_back_is_nothing_to_complain_of() {
-    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
     let mut tally = Tally::new(2, previous_hash);
     let (replica, push) = &pushes[0];
     let finality = Finality::Tentative(mod_smart::Regency(0));
     let stale = Push { previous_hash: [3; 32], finality, ..push.clone() };
-    assert_eq!(tally.examine(*replica, &stale, &judge), Ok(()));
-    assert_eq!(tally.examine(*replica, push, &judge), Ok(()));
+    assert_eq!(tally.examine(*replica, &stale, &verifier), Ok(()));
+    assert_eq!(tally.examine(*replica, push, &verifier), Ok(()));
     assert_eq!(tally.headers(), 1);
 }
 
 #[test]
 fn a_first_wrong_push_is_the_only_one_of_its_node() {
-    let (judge, (pushes, _, previous_hash)) = (judge(), real(2));
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
     let mut tally = Tally::new(2, previous_hash);
     let (signer, push) = &pushes[0];
     let wrong = Push { data_hash: [1; 32], ..push.clone() };
-    assert!(tally.examine(*signer, &wrong, &judge).is_err());
-    assert_eq!(tally.examine(*signer, push, &judge), Ok(()), "not looked at");
+    assert!(tally.examine(*signer, &wrong, &verifier).is_err());
+    assert_eq!(tally.examine(*signer, push, &verifier), Ok(()), "not looked at");
     for (replica, push) in &pushes[1..] {
-        tally.examine(*replica, push, &judge).unwrap();
+        tally.examine(*replica, push, &verifier).unwrap();
     }
-    assert_eq!(tally.certified(&judge), None);
+    assert_eq!(tally.certified(&verifier), None);
 }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use replica_host::work_pool::threads::WorkThreads;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::limits::{JUDGED_BYTES_MAX, JUDGED_LONG_BYTES_MAX, JUDGED_OVERHEAD_BYTES};
+use crate::limits::{VALIDATION_BYTES_MAX, VALIDATION_LONG_BYTES_MAX, VALIDATION_OVERHEAD_BYTES};
 
 /// A fixed set of threads. Clones share them.
 #[derive(Clone, Debug)]
@@ -24,12 +24,12 @@ pub(crate) struct ValidationPool {
 impl ValidationPool {
     /// Starts the threads for ordinary messages, one for each processor.
     pub(crate) fn start() -> Self {
-        Self::start_with("admission", processors(), JUDGED_BYTES_MAX)
+        Self::start_with("admission", processors(), VALIDATION_BYTES_MAX)
     }
 
     /// Starts those for long ones, which leave half of the processors to the others.
     pub(crate) fn start_for_long() -> Self {
-        Self::start_with("admission-long", processors().div_ceil(2), JUDGED_LONG_BYTES_MAX)
+        Self::start_with("admission-long", processors().div_ceil(2), VALIDATION_LONG_BYTES_MAX)
     }
 
     fn start_with(name: &'static str, count: usize, bytes_max: usize) -> Self {
@@ -53,8 +53,8 @@ impl ValidationPool {
 
     /// What a message of so many bytes takes of the room. One above the whole bound takes all of it.
     fn cost(&self, bytes: usize) -> u32 {
-        const { assert!(JUDGED_BYTES_MAX < JUDGED_LONG_BYTES_MAX && JUDGED_LONG_BYTES_MAX <= u32::MAX as usize) };
-        bytes.saturating_add(JUDGED_OVERHEAD_BYTES).min(self.bytes_max) as u32
+        const { assert!(VALIDATION_BYTES_MAX < VALIDATION_LONG_BYTES_MAX && VALIDATION_LONG_BYTES_MAX <= u32::MAX as usize) };
+        bytes.saturating_add(VALIDATION_OVERHEAD_BYTES).min(self.bytes_max) as u32
     }
 
     /// How many threads there are: none if the system gave none.

@@ -39,7 +39,7 @@ use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, jud
 use crate::api::received::{Received, Repute, UnderWay};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
-use crate::limits::{BROADCAST_OUTSTANDING_MAX, JUDGED_LONG_BYTES_MIN};
+use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
 #[derive(Clone)]
@@ -58,12 +58,12 @@ pub struct BroadcastHandler {
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
-    judging: BatchQueue<Bytes, Judged>,
+    validating: BatchQueue<Bytes, Judged>,
 }
 
 impl From<ValidationPool> for Lane {
     fn from(pool: ValidationPool) -> Self {
-        Self { judging: BatchQueue::new(pool.clone()), pool }
+        Self { validating: BatchQueue::new(pool.clone()), pool }
     }
 }
 
@@ -124,51 +124,51 @@ impl BroadcastHandler {
             repute,
             envelopes: Some(envelopes),
             entering: None,
-            judged: FuturesOrdered::new(),
+            validated: FuturesOrdered::new(),
             waiting: FuturesOrdered::new(),
             broken: VecDeque::new(),
         }
     }
 
     fn lane(&self, bytes: usize) -> &Lane {
-        if bytes < JUDGED_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
+        if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
     /// What the filter for the size would say.
-    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Examined> {
+    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
         let with = CountedWith::Unknown(self.counters.clone());
         let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
-        Box::pin(std::future::ready(Examined { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
+        Box::pin(std::future::ready(Validated { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
     }
 
     /// Has an envelope judged as soon as there is room. Until then it is still under way.
-    fn judge_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
+    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let room = handler.lane(bytes.len()).pool.acquire(bytes.len()).await?;
             drop(under_way);
-            Some(handler.judge(room, bytes))
+            Some(handler.validate(room, bytes))
         }))
     }
 
     /// Has an envelope judged, whether or not anybody waits for the result.
-    fn judge(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Examined> {
+    fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Validated> {
         let (channels, signer, timing) = (self.channels.clone(), self.signer.clone(), self.timing.clone());
         let began = Instant::now();
-        let judging = self.lane(bytes.len()).judging.run(room, bytes, move |envelopes| {
+        let validating = self.lane(bytes.len()).validating.run(room, bytes, move |envelopes| {
             let signer = signer.as_deref().map(|signer| signer as &dyn EnvelopeSigner);
             Stage::Admission.within(|| judge_all(&channels, envelopes, Rules { signer, moment: timing.moment() }))
         });
         let counters = self.counters.clone();
         Box::pin(async move {
             let panicked = || Refusal::new(Status::InternalServerError, "the message could not be judged");
-            let judged = judging.await;
+            let validated = validating.await;
             let Judged { channel, header_type, verdict } =
-                judged.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
+                validated.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
-            Examined { verdict, handling: Handling { with, header_type, times } }
+            Validated { verdict, handling: Handling { with, header_type, times } }
         })
     }
 
@@ -196,7 +196,7 @@ struct Handling {
 }
 
 /// An envelope that was judged.
-struct Examined {
+struct Validated {
     verdict: Result<Admitted, Refusal>,
     handling: Handling,
 }
@@ -208,7 +208,7 @@ struct Outcome {
 }
 
 /// An envelope that waits for room; then it is being judged.
-type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Examined>>>;
+type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
@@ -219,7 +219,7 @@ pub struct Answers<R, E> {
     /// The last envelope that was read, if there was no room for it.
     entering: Option<Entering>,
     /// What is being judged, in the order it came.
-    judged: FuturesOrdered<BoxFuture<'static, Examined>>,
+    validated: FuturesOrdered<BoxFuture<'static, Validated>>,
     /// What is submitted, and the refusal that ends the stream behind it.
     waiting: FuturesOrdered<BoxFuture<'static, Outcome>>,
     /// How the client's side broke; said after the last answer.
@@ -233,18 +233,19 @@ where
 {
     /// Reads as many envelopes as are there and as the bounds allow.
     fn read(&mut self, cx: &mut Context<'_>) {
-        while self.poll_entering(cx).is_ready() && self.judged.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX {
+        while self.poll_entering(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
+        {
             let (bytes, under_way) = match self.poll_envelope(cx) {
                 Some(Received::Whole(bytes, under_way)) => (bytes, under_way),
                 Some(Received::TooLong { bytes, bytes_max }) => {
-                    self.judged.push_back(self.handler.refuse_length(bytes, bytes_max));
+                    self.validated.push_back(self.handler.refuse_length(bytes, bytes_max));
                     continue;
                 }
                 None => return,
             };
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.judged.push_back(self.handler.judge(room, bytes)),
-                None => self.entering = Some(self.handler.judge_in_turn(bytes, under_way)),
+                Some(room) => self.validated.push_back(self.handler.validate(room, bytes)),
+                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way)),
             }
         }
     }
@@ -253,7 +254,7 @@ where
     fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(entering) = &mut self.entering {
             match std::task::ready!(entering.poll_unpin(cx)) {
-                Ok(Some(judging)) => self.judged.push_back(judging),
+                Ok(Some(validating)) => self.validated.push_back(validating),
                 // The runtime is going down.
                 _ => self.stop_reading(),
             }
@@ -279,8 +280,8 @@ where
     }
 
     /// Submits what has been judged, in the order it came, up to the first refusal.
-    fn submit_judged(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Examined { verdict, mut handling })) = self.judged.poll_next_unpin(cx) {
+    fn submit_validated(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
             match verdict {
                 Ok(admitted) => {
                     self.repute.on_accepted();
@@ -304,11 +305,11 @@ where
     fn stop_reading(&mut self) {
         self.envelopes = None;
         self.entering = None;
-        self.judged = FuturesOrdered::new();
+        self.validated = FuturesOrdered::new();
     }
 
     fn is_over(&self) -> bool {
-        self.envelopes.is_none() && self.entering.is_none() && self.judged.is_empty()
+        self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
     }
 
     fn on_answer(&mut self, Outcome { result, handling }: Outcome) -> Bytes {
@@ -342,7 +343,7 @@ where
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         this.read(cx);
-        this.submit_judged(cx);
+        this.submit_validated(cx);
         match this.waiting.poll_next_unpin(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
             // Nothing waits: either there may be more, or the client is done.

@@ -40,7 +40,7 @@ pub(crate) struct Collector {
     group: Arc<OrderingGroup>,
     frontend: FrontendId,
     bodies: Bodies,
-    judge: PushVerifier,
+    verifier: PushVerifier,
     number: u64,
     phase: Phase,
     silence: Silence,
@@ -90,7 +90,7 @@ impl Collector {
         let CollectorSetup { inbox, group, frontend, bodies, stats } = setup;
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
-        let (judge, config, tally) = start_at(channel.ledger(), number, &group)?;
+        let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
         if bodies == Bodies::Pushed {
             // The channel may have been added with an older one: its first.
             channel.install_config(config);
@@ -104,7 +104,7 @@ impl Collector {
             group,
             frontend,
             bodies,
-            judge,
+            verifier,
             number,
             phase,
             silence,
@@ -169,8 +169,8 @@ impl Collector {
         if number <= self.number {
             return Ok(());
         }
-        let (judge, config, tally) = start_at(self.channel.ledger(), number, &self.group)?;
-        self.judge = judge;
+        let (verifier, config, tally) = start_at(self.channel.ledger(), number, &self.group)?;
+        self.verifier = verifier;
         if self.bodies == Bodies::Pushed {
             self.channel.install_config(config);
         }
@@ -189,7 +189,7 @@ impl Collector {
             let complain =
                 |replica, misbehaviour, what: &str| complain(&self.inbox, self.number, replica, misbehaviour, what);
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
-            let Some(certified) = tally.count(pushed, &self.judge, complain) else { return Ok(Step::Wait) };
+            let Some(certified) = tally.count(pushed, &self.verifier, complain) else { return Ok(Step::Wait) };
             self.phase = Phase::Certified(Arc::new(certified), None);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(Step::Wait) };
@@ -309,8 +309,8 @@ impl Collector {
 
     /// A config block judges the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
-        let (judge, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
-        self.judge = judge;
+        let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
+        self.verifier = verifier;
         // Where a node shares the ledger, it is the node that puts configurations in force.
         if self.bodies == Bodies::Pushed {
             self.channel.install_config(config);
@@ -341,9 +341,9 @@ fn start_at(
     group: &Arc<OrderingGroup>,
 ) -> Result<(PushVerifier, ChannelConfig, Tally<Signed>), CollectorError> {
     let last = number.checked_sub(1).ok_or(HistoryError::Missing(0))?;
-    let (judge, config) = PushVerifier::after(ledger, last, group)?;
+    let (verifier, config) = PushVerifier::after(ledger, last, group)?;
     let before = ledger.read(last)?.ok_or(HistoryError::Missing(last))?;
-    Ok((judge, config, Tally::new(number, before.header.hash())))
+    Ok((verifier, config, Tally::new(number, before.header.hash())))
 }
 
 fn complain(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {

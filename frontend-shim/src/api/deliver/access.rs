@@ -14,11 +14,11 @@ pub(super) struct Access {
     request: Envelope,
     pool: ValidationPool,
     timing: Timing,
-    judged: Option<Judged>,
+    granted: Option<Grant>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Judged {
+struct Grant {
     /// The config sequence in force then.
     sequence: u64,
     /// When the creator's certificate ends, in seconds since 1970.
@@ -27,27 +27,27 @@ struct Judged {
 
 impl Access {
     pub fn new(request: Envelope, pool: ValidationPool, timing: Timing) -> Self {
-        Self { request, pool, timing, judged: None }
+        Self { request, pool, timing, granted: None }
     }
 
     /// Looks at the clock, and evaluates the policy if the configuration is another one than the last time.
     pub async fn check(&mut self, channel: &Channel) -> Result<(), RequestReject> {
         let config = channel.config();
         let sequence = config.sequence();
-        let judged = match self.judged {
-            Some(judged) if sequence <= judged.sequence => judged,
+        let granted = match self.granted {
+            Some(granted) if sequence <= granted.sequence => granted,
             _ => {
                 let request = self.request.clone();
                 let room = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
-                let judging = self.pool.run(room, move || {
+                let evaluating = self.pool.run(room, move || {
                     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
                     filters::check_reader(&config, &request).map(|()| filters::expires_at(&config, creator))
                 });
-                let expires_at = judging.await.ok_or(RequestReject::Panicked)??;
-                *self.judged.insert(Judged { sequence, expires_at })
+                let expires_at = evaluating.await.ok_or(RequestReject::Panicked)??;
+                *self.granted.insert(Grant { sequence, expires_at })
             }
         };
-        if judged.expires_at.is_some_and(|end| self.timing.moment().is_after(end)) {
+        if granted.expires_at.is_some_and(|end| self.timing.moment().is_after(end)) {
             return Err(RequestReject::Expired);
         }
         Ok(())
