@@ -39,7 +39,7 @@ pub struct BodySearch {
     /// Is it given time?
     is_awaited: bool,
     deadline: Instant,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// Begins with the node whose turn it is, unless that one is skipped.
@@ -47,7 +47,7 @@ pub struct BodySearch {
 pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
     let is_awaited = !silence.is_skipped(source, now);
     let deadline = if is_awaited { now + BODY_AFTER_MIN } else { now };
-    BodySearch { turn: source, is_awaited, deadline, patience: BODY_AFTER_MIN }
+    BodySearch { turn: source, is_awaited, deadline, timeout: BODY_AFTER_MIN }
 }
 
 impl BodySearch {
@@ -108,8 +108,8 @@ impl BodySearch {
     fn on_asked(&mut self, replica: ReplicaId, now: Instant) {
         self.turn = replica;
         self.is_awaited = true;
-        self.deadline = now + self.patience;
-        self.patience = (self.patience * 2).min(BODY_AFTER_MAX);
+        self.deadline = now + self.timeout;
+        self.timeout = (self.timeout * 2).min(BODY_AFTER_MAX);
     }
 
     /// Nobody could be asked: all their links are down or full.

@@ -41,10 +41,10 @@ pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize
 pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 
 /// How long a message may stand still: 10 MB may take a quarter of an hour.
-pub const MESSAGE_PATIENCE: Duration = Duration::from_secs(60);
+pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same when others need its room: 10 MB may take more than two minutes.
-pub const MESSAGE_PATIENCE_IN_NEED: Duration = Duration::from_secs(10);
+pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for each transaction.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;

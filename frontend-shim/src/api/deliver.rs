@@ -137,7 +137,7 @@ pub(crate) enum Portions {
     /// Messages.
     Whole,
     /// Pieces of messages too, when streams hold too much.
-    PiecesInNeed,
+    PiecesUnderPressure,
 }
 
 /// The state of one stream.

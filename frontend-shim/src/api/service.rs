@@ -195,7 +195,7 @@ impl Service {
             }
             DELIVER_PATH => {
                 let messages = messages(Useful::UpTo(DELIVER_REQUEST_BYTES_MAX));
-                let blocks = self.deliver.answer_received(messages, client, repute, Portions::PiecesInNeed);
+                let blocks = self.deliver.answer_received(messages, client, repute, Portions::PiecesUnderPressure);
                 stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks)), stream)
             }
             HEALTH_CHECK_PATH => {

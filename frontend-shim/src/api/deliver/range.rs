@@ -130,7 +130,7 @@ impl BlockRange {
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
         }
-        if portions == Portions::PiecesInNeed && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
+        if portions == Portions::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));
         }
         Ok(Block::Whole(stored.message(), Some(stored)))
@@ -175,7 +175,7 @@ impl BlockRange {
         };
         let (channel, number) = (Arc::clone(&self.channel), block.number);
         let mut waiting = pin!(self.wait_for_sequence(sequence));
-        let in_time = tokio::time::timeout(CONFIG_PATIENCE, waiting.as_mut()).await;
+        let in_time = tokio::time::timeout(CONFIG_WARNING_AFTER, waiting.as_mut()).await;
         if in_time.is_err() && channel.governed().on_late(config_block) {
             warn!(
                 "channel {}: readers wait at block {number}, because config sequence {sequence} of block \
@@ -234,4 +234,4 @@ impl BlockRange {
 static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
 /// How long a reader waits for a configuration before that is worth a line.
-const CONFIG_PATIENCE: Duration = Duration::from_secs(30);
+const CONFIG_WARNING_AFTER: Duration = Duration::from_secs(30);

@@ -12,8 +12,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::api::allowance::{Allowance, Host, Lack, Share};
 use crate::api::received::Repute;
 use crate::limits::{
-    CONNECTION_WAITING_BYTES_MAX, MESSAGE_PATIENCE, MESSAGE_PATIENCE_IN_NEED, MESSAGE_STEP_BYTES, MESSAGES_BYTES_MAX,
-    MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX, STREAM_WINDOW_BYTES,
+    CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
+    MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX,
+    STREAM_WINDOW_BYTES,
 };
 
 /// The room of one process.
@@ -25,7 +26,7 @@ pub(super) struct MessageRoom {
     whole: Arc<Allowance>,
     /// For streams with a message that waits for room.
     waiting: Arc<Allowance>,
-    patience: Patience,
+    timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
 }
 
@@ -46,9 +47,9 @@ impl Sender {
 
 /// For how long a message may stand still.
 #[derive(Clone, Copy, Debug)]
-struct Patience {
+struct StallTimeouts {
     usual: Duration,
-    in_need: Duration,
+    under_pressure: Duration,
 }
 
 #[derive(Debug)]
@@ -82,19 +83,20 @@ pub(super) struct GivenUp;
 
 impl Default for MessageRoom {
     fn default() -> Self {
-        let patience = Patience { usual: MESSAGE_PATIENCE, in_need: MESSAGE_PATIENCE_IN_NEED };
-        Self::new(MESSAGES_SHORT_BYTES_MAX, MESSAGES_BYTES_MAX, patience)
+        let timeouts =
+            StallTimeouts { usual: MESSAGE_STALL_TIMEOUT, under_pressure: MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE };
+        Self::new(MESSAGES_SHORT_BYTES_MAX, MESSAGES_BYTES_MAX, timeouts)
     }
 }
 
 impl MessageRoom {
-    fn new(short_bytes_max: usize, long_bytes_max: usize, patience: Patience) -> Self {
+    fn new(short_bytes_max: usize, long_bytes_max: usize, timeouts: StallTimeouts) -> Self {
         Self {
             short: Allowance::new(short_bytes_max),
             long: Allowance::new(long_bytes_max),
             whole: Allowance::new(MESSAGES_WHOLE_BYTES_MAX),
             waiting: Allowance::new(MESSAGES_WAITING_BYTES_MAX),
-            patience,
+            timeouts,
             unfinished: Mutex::new(UnfinishedMessages {
                 all: Vec::new(),
                 swept_at: SWEPT_MIN,
@@ -143,20 +145,20 @@ impl MessageRoom {
 
     /// How long until a message is given up that does not go on. Nothing if that is now.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
-        let still = message.stands_still_for()?;
-        self.patience.usual.checked_sub(still).filter(|left| !left.is_zero())
+        let still = message.stalled_for()?;
+        self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
     /// Gives up messages that stand still, of those whose room is needed.
     fn make_room(&self, allowance: &Arc<Allowance>, lack: Lack) {
         let mut unfinished = self.unfinished();
-        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.patience.in_need) {
+        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
             return;
         }
         unfinished.searched = Instant::now();
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             message.part().take_if(|part| {
-                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.patience.in_need
+                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
             });
         }
     }
@@ -183,7 +185,7 @@ impl Unfinished {
     }
 
     /// `None` if it was given up.
-    fn stands_still_for(&self) -> Option<Duration> {
+    fn stalled_for(&self) -> Option<Duration> {
         self.part().as_ref().map(|part| part.step.0.elapsed())
     }
 
@@ -207,10 +209,11 @@ mod tests {
     use super::*;
 
     const LONG: usize = 1 << 20;
-    const PATIENCE: Patience = Patience { usual: Duration::from_secs(1), in_need: Duration::from_millis(400) };
+    const TIMEOUTS: StallTimeouts =
+        StallTimeouts { usual: Duration::from_secs(1), under_pressure: Duration::from_millis(400) };
 
     fn room() -> MessageRoom {
-        MessageRoom::new(1 << 20, 4 * LONG, PATIENCE)
+        MessageRoom::new(1 << 20, 4 * LONG, TIMEOUTS)
     }
 
     fn host(number: u8) -> Host {
@@ -242,7 +245,7 @@ mod tests {
         let (still, going) = (begin(&room, 1).unwrap(), begin(&room, 2).unwrap());
         let third = begin(&room, 3).unwrap();
         assert!(begin(&room, 4).is_none(), "room for three with what hangs around them");
-        std::thread::sleep(PATIENCE.in_need * 3 / 2);
+        std::thread::sleep(TIMEOUTS.under_pressure * 3 / 2);
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
         assert!(begin(&room, 4).is_some());
@@ -250,7 +253,7 @@ mod tests {
         assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
         assert!(room.time_left(&going).is_some());
-        std::thread::sleep(PATIENCE.usual);
+        std::thread::sleep(TIMEOUTS.usual);
         assert_eq!(room.time_left(&going), None, "also when nobody needs the room");
     }
 
