@@ -210,12 +210,12 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
         let Some(request) = self.requests.get(&answer.sequence) else {
             if answer.sequence >= self.next {
-                self.complain(replica, "an answer to a request that was never made");
+                self.report(replica, "an answer to a request that was never made");
             }
             return Answered::Nothing;
         };
         if request.digest != answer.digest {
-            self.complain(replica, "an answer to another request than the one made");
+            self.report(replica, "an answer to another request than the one made");
             return Answered::Nothing;
         }
         match answer.answer {
@@ -377,7 +377,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
     }
 
-    fn complain(&self, replica: ReplicaId, what: &'static str) {
+    fn report(&self, replica: ReplicaId, what: &'static str) {
         self.nodes[replica.index()].observe(Observation::Garbage(what));
     }
 

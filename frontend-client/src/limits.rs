@@ -99,7 +99,7 @@ pub const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
 pub const LEDGER_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// One line at most per node and kind of misbehaviour in this time; the counters count all.
-pub const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 // A request that waits for its turn must be on its way before its client gives up.
 const _: () = assert!(RESEND_AFTER.as_secs() < SUBMIT_TIMEOUT.as_secs());

@@ -36,7 +36,7 @@ pub struct PushedBlocks {
 type Place = (ReplicaId, bool);
 
 /// What goes wrong with a push: something to hold against its sender.
-pub type Complaint = (Misbehaviour, String);
+pub type MisbehaviourReport = (Misbehaviour, String);
 
 impl PushedBlocks {
     /// None yet, of a channel whose blocks are certified up to the one before `next`.
@@ -63,7 +63,7 @@ impl PushedBlocks {
     ///
     /// # Errors
     /// What is to be held against the node.
-    pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), Complaint> {
+    pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), MisbehaviourReport> {
         let number = push.number;
         if number < self.next {
             // Slower than the quorum, or repeated after a reconnect.
@@ -123,7 +123,7 @@ impl PushedBlocks {
     }
 
     /// Takes the body out of a push, and says whether it is one that this node may send.
-    fn wanted_body(&self, replica: ReplicaId, push: &mut Push) -> Result<Option<Bytes>, Complaint> {
+    fn wanted_body(&self, replica: ReplicaId, push: &mut Push) -> Result<Option<Bytes>, MisbehaviourReport> {
         let Some(body) = push.body.take() else { return Ok(None) };
         let is_its_turn = body_source(self.frontend, push.number, &self.view) == replica;
         let is_asked = push.number == self.next && self.asked.contains(replica);

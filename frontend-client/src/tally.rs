@@ -84,20 +84,20 @@ impl<S: Clone> Tally<S> {
         Self { number, previous_hash, examined: BTreeMap::new(), candidates: Vec::new() }
     }
 
-    /// Looks at what nodes have pushed until a header is certified. What is to be held against one of them goes to `complain`.
+    /// Looks at what nodes have pushed until a header is certified. What is to be held against one of them goes to `report`.
     pub fn count<'a>(
         &mut self,
         pushes: impl IntoIterator<Item = (ReplicaId, &'a Push)>,
         verifier: &impl SignatureVerifier<Signed = S>,
-        mut complain: impl FnMut(ReplicaId, Misbehaviour, &str),
+        mut report: impl FnMut(ReplicaId, Misbehaviour, &str),
     ) -> Option<Certified<S>> {
         for (replica, push) in pushes {
             if let Err((misbehaviour, what)) = self.examine(replica, push, verifier) {
-                complain(replica, misbehaviour, &what);
+                report(replica, misbehaviour, &what);
             }
             if let Some(certified) = self.certified(verifier) {
                 for dissenter in self.dissenters(&certified).iter() {
-                    complain(dissenter, Misbehaviour::WrongHeader, "it is not the certified one");
+                    report(dissenter, Misbehaviour::WrongHeader, "it is not the certified one");
                 }
                 return Some(certified);
             }

@@ -71,6 +71,7 @@ moved! {
         pub use frontend_client::limits::BATCH_FOLLOWED_WITHIN as BUNDLE_FOLLOWED_WITHIN;
         pub use frontend_client::limits::BATCH_WAIT_MAX as BUNDLE_WAIT_MAX;
         pub use frontend_client::limits::BATCHES_APART as BUNDLES_APART;
+        pub use frontend_client::limits::REPORT_INTERVAL as COMPLAINT_INTERVAL;
     },
     outbox => replica_host::net::outbox,
     printable => replica_host::log::printable,

@@ -186,10 +186,10 @@ impl Collector {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
         if let Phase::Tallying(tally) = &mut self.phase {
-            let complain =
-                |replica, misbehaviour, what: &str| complain(&self.inbox, self.number, replica, misbehaviour, what);
+            let report =
+                |replica, misbehaviour, what: &str| report(&self.inbox, self.number, replica, misbehaviour, what);
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
-            let Some(certified) = tally.count(pushed, &self.verifier, complain) else { return Ok(Step::Wait) };
+            let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(Step::Wait) };
             self.phase = Phase::Certified(Arc::new(certified), None);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(Step::Wait) };
@@ -271,7 +271,7 @@ impl Collector {
 
     fn reject_body(&mut self, replica: ReplicaId, what: &str) {
         let now = Instant::now();
-        complain(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
+        report(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
         self.inbox.drop_body(replica);
         self.silence.blame(replica, now);
         if let Phase::Certified(_, Some(search)) = &mut self.phase {
@@ -290,7 +290,7 @@ impl Collector {
             is_asked
         };
         if let Some(late) = seeking.go_on(certified.voters, &mut self.silence, now, fetch) {
-            complain(inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
+            report(inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
         }
     }
 
@@ -346,9 +346,9 @@ fn start_at(
     Ok((verifier, config, Tally::new(number, before.header.hash())))
 }
 
-fn complain(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
+fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
     let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
-    inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
+    inbox.nodes()[replica.index()].record.report(misbehaviour, &detail);
 }
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use frontend_client::limits::COMPLAINT_INTERVAL;
+use frontend_client::limits::REPORT_INTERVAL;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
 use serde::{Deserialize, Serialize};
@@ -129,7 +129,7 @@ impl NodeRecord {
     }
 
     /// Counts a misbehaviour, and names the node in the log unless it was named for the same just now.
-    pub fn complain(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
+    pub fn report(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
         let count = self.misbehaviour_counts[misbehaviour as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if self.is_due(misbehaviour) {
             tracing::warn!("{} {misbehaviour} ({count} so far): {detail}", self.name);
@@ -168,7 +168,7 @@ impl NodeRecord {
         let now = Instant::now();
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let last = &mut logged[misbehaviour as usize];
-        if last.is_some_and(|last| now.duration_since(last) < COMPLAINT_INTERVAL) {
+        if last.is_some_and(|last| now.duration_since(last) < REPORT_INTERVAL) {
             return false;
         }
         *last = Some(now);
@@ -181,12 +181,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_grievance_is_counted_and_the_first_of_an_interval_logged() {
+    fn every_misbehaviour_is_counted_and_the_first_of_an_interval_logged() {
         let record = NodeRecord::new(ReplicaId(2), "node 3".to_owned());
         for _ in 0..5 {
-            record.complain(Misbehaviour::WrongHeader, &"block 7");
+            record.report(Misbehaviour::WrongHeader, &"block 7");
         }
-        record.complain(Misbehaviour::Refused, &"another group");
+        record.report(Misbehaviour::Refused, &"another group");
         assert_eq!((record.count(Misbehaviour::WrongHeader), record.count(Misbehaviour::Refused)), (5, 1));
         assert!(!record.is_due(Misbehaviour::WrongHeader), "logged just now");
         assert!(record.is_due(Misbehaviour::Garbage));

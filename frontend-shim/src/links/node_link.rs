@@ -10,7 +10,7 @@ use std::time::Instant;
 use blockcutter::Level;
 use bytes::Bytes;
 use frontend_client::limits::{
-    COMPLAINT_INTERVAL, PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, SILENCE_MAX, WELCOME_BYTES_MAX,
+    PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, REPORT_INTERVAL, SILENCE_MAX, WELCOME_BYTES_MAX,
     WELCOME_TIMEOUT,
 };
 use frontend_client::misbehaviour::Misbehaviour;
@@ -213,13 +213,13 @@ impl NodeLink {
     fn on_ended(&self, outcome: &Result<(), LinkError>, last_logged: &mut Option<Instant>) {
         let Err(error) = outcome else { return };
         match error {
-            LinkError::Refused(_) | LinkError::Version(_) => self.node.record.complain(Misbehaviour::Refused, error),
+            LinkError::Refused(_) | LinkError::Version(_) => self.node.record.report(Misbehaviour::Refused, error),
             LinkError::Malformed(_)
             | LinkError::OutOfPlace(_)
             | LinkError::Frame(FrameError::TooLong { .. } | FrameError::Empty) => {
-                self.node.record.complain(Misbehaviour::Garbage, error);
+                self.node.record.report(Misbehaviour::Garbage, error);
             }
-            _ if last_logged.is_some_and(|at| at.elapsed() < COMPLAINT_INTERVAL) => {}
+            _ if last_logged.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) => {}
             _ => {
                 *last_logged = Some(Instant::now());
                 tracing::warn!("no session with {}: {error}", self.node.record.name());
