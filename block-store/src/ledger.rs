@@ -210,7 +210,7 @@ impl Ledger {
     /// Makes everything durable that was appended before the call. Appends go on meanwhile.
     pub fn sync(&self) -> Result<(), LedgerError> {
         self.sync_files()?;
-        self.sum_up();
+        self.write_summary();
         Ok(())
     }
 
@@ -225,7 +225,7 @@ impl Ledger {
 
     /// Keeps where the records of a segment are that has become full: one at a time, for whoever syncs has more to do. Without that the
     /// next start reads it.
-    fn sum_up(&self) {
+    fn write_summary(&self) {
         let Some((disk, segment)) = self.state().files.take_full() else { return };
         let stored = Summary::of(&*disk, segment).and_then(|summary| match summary {
             Some((head, segment_bytes, summary)) => Ok(summary.store(&*disk, &head, segment_bytes)?),

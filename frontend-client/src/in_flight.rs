@@ -174,7 +174,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// A session with this node stands: it may lack everything.
     pub fn on_connected(&mut self, replica: ReplicaId, now: Instant) {
-        self.forget_word_of(replica);
+        self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
         *state = NodeState { is_connected: true, owed: self.requests.keys().copied().collect(), ..NodeState::new() };
         self.send_owed(replica, now);
@@ -182,7 +182,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// The session is over.
     pub fn on_disconnected(&mut self, replica: ReplicaId) {
-        self.forget_word_of(replica);
+        self.forget_acknowledgements_of(replica);
         if let Some(state) = self.states.get_mut(replica.index()) {
             *state = NodeState::new();
         }
@@ -190,7 +190,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// What it held was durable with it. It may come back without its disk, though, and other replicas can only remind it of what
     /// they hold themselves by then.
-    fn forget_word_of(&mut self, replica: ReplicaId) {
+    fn forget_acknowledgements_of(&mut self, replica: ReplicaId) {
         for request in self.requests.values_mut() {
             request.held = request.held.iter().filter(|holder| *holder != replica).collect();
         }
@@ -286,8 +286,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             let nodes = self.view.replicas().zip(&self.lowest_open);
             nodes.filter(|(_, named)| **named >= least).map(|(replica, _)| replica).collect()
         };
-        let believed = self.lowest_open.iter().filter(|session| self.view.is_any_correct(named(**session)));
-        believed.max().copied().unwrap_or_default()
+        let vouched = self.lowest_open.iter().filter(|session| self.view.is_any_correct(named(**session)));
+        vouched.max().copied().unwrap_or_default()
     }
 
     fn on_held(&mut self, replica: ReplicaId, sequence: Sequence, now: Instant) -> Answered<W> {

@@ -139,7 +139,7 @@ impl Files {
     }
 
     /// Has the next start read the segments of these records again.
-    pub fn doubt(&self, places: impl Iterator<Item = Position>) {
+    pub fn forget_summaries(&self, places: impl Iterator<Item = Position>) {
         for place in places {
             if let Err(error) = summary::forget(&*self.disk, place.segment) {
                 tracing::warn!(%error, "the next start will not notice this damage");

@@ -88,7 +88,9 @@ impl Ledger {
         if error.is_damage() {
             self.damage.get_or_init(|| format!("block {number} cannot be read: {error}"));
             let entry = state.index.find(number);
-            state.files.doubt(entry.iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)));
+            state
+                .files
+                .forget_summaries(entry.iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)));
         }
     }
 }

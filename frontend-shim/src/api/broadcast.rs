@@ -36,7 +36,7 @@ pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
-use crate::api::received::{Received, Repute, UnderWay};
+use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
@@ -114,14 +114,14 @@ impl BroadcastHandler {
     where
         R: Stream<Item = Result<Bytes, E>> + Unpin,
     {
-        self.answer_received(envelopes, Repute::default())
+        self.answer_received(envelopes, Authorisation::default())
     }
 
     /// The same for what came over a connection.
-    pub(crate) fn answer_received<R, E>(&self, envelopes: R, repute: Repute) -> Answers<R, E> {
+    pub(crate) fn answer_received<R, E>(&self, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self.clone(),
-            repute,
+            authorisation,
             envelopes: Some(envelopes),
             entering: None,
             validated: FuturesOrdered::new(),
@@ -213,7 +213,7 @@ type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
     handler: BroadcastHandler,
-    repute: Repute,
+    authorisation: Authorisation,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
@@ -284,7 +284,7 @@ where
         while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
             match verdict {
                 Ok(admitted) => {
-                    self.repute.on_accepted();
+                    self.authorisation.on_accepted();
                     let (began, submitted) = (Instant::now(), self.handler.submit(admitted));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;

@@ -37,7 +37,7 @@ pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
 use crate::api::grpc_frame::frame;
-use crate::api::received::{Received, Repute};
+use crate::api::received::{Authorisation, Received};
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedRequest, CountedWith, Counters};
 
@@ -81,7 +81,7 @@ impl DeliverHandler {
         R: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
     {
-        self.answer_received(requests, client, Repute::default(), Portions::Whole)
+        self.answer_received(requests, client, Authorisation::default(), Portions::Whole)
     }
 
     /// The same for what came over a connection.
@@ -89,7 +89,7 @@ impl DeliverHandler {
         &self,
         requests: R,
         client: ClientConnection,
-        repute: Repute,
+        authorisation: Authorisation,
         portions: Portions,
     ) -> impl Stream<Item = Result<Bytes, E>> + Send + use<R, M, E>
     where
@@ -101,7 +101,7 @@ impl DeliverHandler {
         let session = Session {
             handler: self.clone(),
             client,
-            repute,
+            authorisation,
             portions,
             requests: Some(requests),
             range: None,
@@ -144,7 +144,7 @@ pub(crate) enum Portions {
 struct Session<R> {
     handler: DeliverHandler,
     client: ClientConnection,
-    repute: Repute,
+    authorisation: Authorisation,
     portions: Portions,
     /// `None` once the stream is to end.
     requests: Option<R>,
@@ -190,7 +190,7 @@ impl<R> Session<R> {
             match self.requests.as_mut()?.next().await {
                 Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
                     Ok(range) => {
-                        self.repute.on_accepted();
+                        self.authorisation.on_accepted();
                         self.range = Some(range);
                     }
                     Err(reject) => {

@@ -35,14 +35,14 @@ impl From<Share> for UnderWay {
 
 /// Whether a channel's policy has accepted any message of a connection. Until then its client is a stranger. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Repute(Arc<AtomicBool>);
+pub(crate) struct Authorisation(Arc<AtomicBool>);
 
-impl Repute {
+impl Authorisation {
     pub(crate) fn on_accepted(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_stranger(&self) -> bool {
+    pub(crate) fn is_unauthorised(&self) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
 }

@@ -171,7 +171,7 @@ impl Service {
             *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
             return Ok(response);
         }
-        let (sender, repute) = (connection.sender.clone(), connection.sender.repute.clone());
+        let (sender, authorisation) = (connection.sender.clone(), connection.sender.authorisation.clone());
         let Some(stream) = self.connections.open_stream(connection).await else {
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
@@ -184,18 +184,19 @@ impl Service {
                 match self.throttle.zip(client.throttled_as) {
                     Some((throttle, sender)) => {
                         let messages = Box::pin(throttle.slow(messages, sender));
-                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
+                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                     None => {
-                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
+                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                 }
             }
             DELIVER_PATH => {
                 let messages = messages(Useful::UpTo(DELIVER_REQUEST_BYTES_MAX));
-                let blocks = self.deliver.answer_received(messages, client, repute, Portions::PiecesUnderPressure);
+                let blocks =
+                    self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
                 stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks)), stream)
             }
             HEALTH_CHECK_PATH => {

@@ -32,7 +32,7 @@ use crate::links::counters::{ChannelCounters, FrontendCounters};
 use crate::links::frame::{Hello, ToNode, VERSION};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
-use crate::links::node_link::{NodeLink, Way};
+use crate::links::node_link::{NodeLink, Transport};
 use crate::links::reach::reach;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
@@ -141,7 +141,7 @@ impl Frontend {
         let nodes: Vec<_> =
             view.replicas().map(|replica| Arc::new(NodeHandle::new(replica, group.name(replica)))).collect();
         let directory = setup.nodes.iter().find_map(|node| node.address.directory()).unwrap_or_default();
-        let ways = ways(setup.nodes, &setup.identity, nodes.len())?;
+        let transports = transports(setup.nodes, &setup.identity, nodes.len())?;
         let credential = Credential::issue(group.id(), key.id(), &setup.identity)?;
         let (bodies, terms) = (setup.bodies, Box::new(group.terms()));
         let hello = Hello { version: VERSION, group: group.id(), credential, bodies, terms };
@@ -153,7 +153,7 @@ impl Frontend {
         let subscriptions = Arc::new(Subscriptions::new(view));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(Stage::Relay.follow(relay_task.run(stop.clone())));
-        for (replica, way) in ways {
+        for (replica, transport) in transports {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
                 hello: hello.clone(),
@@ -161,7 +161,7 @@ impl Frontend {
                 subscriptions: subscriptions.clone(),
                 stop: stop.clone(),
             };
-            tasks.spawn(Stage::SessionSocket.follow(link.run(way)));
+            tasks.spawn(Stage::SessionSocket.follow(link.run(transport)));
         }
         let collectors = Mutex::default();
         let bodies = setup.bodies;
@@ -345,20 +345,20 @@ impl Running {
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 /// What each link needs to connect. Every node at most once, every one of them a member.
-fn ways(
+fn transports(
     endpoints: Vec<NodeEndpoint>,
     identity: &TlsIdentity,
     replicas: usize,
-) -> Result<BTreeMap<ReplicaId, Way>, FrontendError> {
-    let mut ways = BTreeMap::new();
+) -> Result<BTreeMap<ReplicaId, Transport>, FrontendError> {
+    let mut transports = BTreeMap::new();
     for NodeEndpoint { replica, address } in endpoints {
-        let way = match address {
-            NodeAddress::InProcess(stream) => Way::InProcess(stream),
-            NodeAddress::Dial(directory) => Way::Dial { directory, identity: identity.clone() },
+        let transport = match address {
+            NodeAddress::InProcess(stream) => Transport::InProcess(stream),
+            NodeAddress::Dial(directory) => Transport::Dial { directory, identity: identity.clone() },
         };
-        if replica.index() >= replicas || ways.insert(replica, way).is_some() {
+        if replica.index() >= replicas || transports.insert(replica, transport).is_some() {
             return Err(FrontendError::Node(replica));
         }
     }
-    Ok(ways)
+    Ok(transports)
 }

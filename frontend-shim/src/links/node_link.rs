@@ -34,7 +34,7 @@ use crate::links::subscriptions::Subscriptions;
 use crate::release::{Notice, RELEASE_NOTICE};
 
 /// How a node is reached.
-pub(crate) enum Way {
+pub(crate) enum Transport {
     /// By TLS over TCP, again and again.
     Dial {
         /// Says where, and by which key the node is known.
@@ -81,12 +81,12 @@ enum LinkError {
 
 impl NodeLink {
     /// Keeps a session with the node until `stop`.
-    pub(crate) async fn run(self, way: Way) {
+    pub(crate) async fn run(self, transport: Transport) {
         let stop = self.stop.clone();
         let keeping = async {
-            match way {
-                Way::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
-                Way::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
+            match transport {
+                Transport::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
+                Transport::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
             }
         };
         tokio::select! {
@@ -139,12 +139,12 @@ impl NodeLink {
         };
         self.check(&welcome)?;
         reader.allow(FRAME_BYTES_MAX);
-        let standing = Standing::begin(self, writing).await;
-        send(&standing.outbox, notice.clone());
+        let session = OpenSession::begin(self, writing).await;
+        send(&session.outbox, notice.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
         tracing::info!("session with {} stands", self.node.record.name());
-        let outcome = self.listen(&mut reader, &standing.outbox, notice).await;
-        standing.end(self).await;
+        let outcome = self.listen(&mut reader, &session.outbox, notice).await;
+        session.end(self).await;
         outcome
     }
 
@@ -165,16 +165,16 @@ impl NodeLink {
         notice: Option<Bytes>,
     ) -> Result<(), LinkError> {
         let mut ping = interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
-        let mut heard = Instant::now();
+        let mut last_received = Instant::now();
         let mut pings = 0;
         loop {
             tokio::select! {
                 frame = reader.read_frame() => {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
-                    heard = Instant::now();
+                    last_received = Instant::now();
                 }
                 _ = ping.tick() => {
-                    if heard.elapsed() > SILENCE_MAX {
+                    if last_received.elapsed() > SILENCE_MAX {
                         return Err(LinkError::Silent);
                     }
                     pings += 1;
@@ -229,7 +229,7 @@ impl NodeLink {
 }
 
 /// What there is only while a session stands.
-struct Standing {
+struct OpenSession {
     outbox: Arc<Outbox>,
     writer: Writer,
 }
@@ -243,7 +243,7 @@ impl Drop for Writer {
     }
 }
 
-impl Standing {
+impl OpenSession {
     /// The outbox exists before anybody is told, so nothing they send is lost.
     async fn begin<W>(link: &NodeLink, writing: W) -> Self
     where

@@ -76,7 +76,7 @@ impl Connections {
 
     /// Gives a place to a connection, if need be that of the one that has been idle for longest. `None` if all are in use.
     pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Option<Place> {
-        let place = take_place(&self.places, host, |lack| self.end_an_idle_one(lack)).await?;
+        let place = take_place(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
         let streams = Mutex::new(Streams { open: 0, idle_since: since });
         let connection = Arc::new(Connection { streams, since, sender, ending: shutdown.child_token() });
@@ -89,7 +89,7 @@ impl Connections {
 
     /// Gives a place to a stream, if need be one of the stranger who has most. `None` if all are in use.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
-        let make_room = |lack| self.end_a_stranger_for(&connection, lack);
+        let make_room = |lack| self.evict_unauthorised_for(&connection, lack);
         let place = take_place(&self.streams, connection.sender.host, make_room).await?;
         connection.streams().open += 1;
         Some(OpenStream { connection, _place: place })
@@ -101,7 +101,7 @@ impl Connections {
     }
 
     /// Ends the connection that has been idle for longest, of those whose end would help.
-    fn end_an_idle_one(&self, lack: Lack) -> bool {
+    fn evict_idlest(&self, lack: Lack) -> bool {
         let served = self.served();
         let idle = served.in_the_way(lack).filter_map(|it| Some((it.idle_since()?, it)));
         let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= IDLE_TIME_FAIR);
@@ -109,14 +109,15 @@ impl Connections {
     }
 
     /// Ends the connection of the stranger who has most streams. For another stranger only if that is its first stream, or they would end each other for ever.
-    fn end_a_stranger_for(&self, asking: &Connection, lack: Lack) -> bool {
-        if asking.sender.repute.is_stranger() && asking.streams().open > 0 {
+    fn evict_unauthorised_for(&self, asking: &Connection, lack: Lack) -> bool {
+        if asking.sender.authorisation.is_unauthorised() && asking.streams().open > 0 {
             return false;
         }
         let (served, now) = (self.served(), Instant::now());
-        let strangers =
-            served.in_the_way(lack).filter(|it| it.sender.repute.is_stranger() && now >= it.since + IDLE_TIME_FAIR);
-        let busiest = strangers.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
+        let unauthorised = served
+            .in_the_way(lack)
+            .filter(|it| it.sender.authorisation.is_unauthorised() && now >= it.since + IDLE_TIME_FAIR);
+        let busiest = unauthorised.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
         busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
@@ -152,7 +153,7 @@ impl Served {
 impl Connection {
     /// `None` if it is in use. A stranger's never was, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
-        if self.sender.repute.is_stranger() {
+        if self.sender.authorisation.is_unauthorised() {
             return Some(self.since);
         }
         let streams = self.streams();

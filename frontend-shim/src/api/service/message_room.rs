@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::api::allowance::{Allowance, Host, Lack, Share};
-use crate::api::received::Repute;
+use crate::api::received::Authorisation;
 use crate::limits::{
     CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
     MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX,
@@ -34,14 +34,14 @@ pub(super) struct MessageRoom {
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
-    pub repute: Repute,
+    pub authorisation: Authorisation,
     /// For its messages that wait for room.
     waiting: Arc<Allowance>,
 }
 
 impl Sender {
     pub fn at(host: Host) -> Self {
-        Self { host, repute: Repute::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
+        Self { host, authorisation: Authorisation::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
     }
 }
 
@@ -123,7 +123,7 @@ impl MessageRoom {
 
     /// Room to wait for room, unread. There is none for a stranger: what is not read stays in buffers of the connection, which nobody counts.
     pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
-        if sender.repute.is_stranger() {
+        if sender.authorisation.is_unauthorised() {
             return None;
         }
         let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
