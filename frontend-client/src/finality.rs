@@ -20,29 +20,29 @@ pub enum Finality {
 
 /// Who has signed one header, and how sure each of them is.
 #[derive(Clone, Debug, Default)]
-pub struct Support(BTreeMap<ReplicaId, Finality>);
+pub(crate) struct Support(BTreeMap<ReplicaId, Finality>);
 
 impl Support {
     /// A node says how sure it is. Only what makes it surer, or is of a later regency, changes anything.
-    pub fn add(&mut self, replica: ReplicaId, finality: Finality) {
+    pub(crate) fn add(&mut self, replica: ReplicaId, finality: Finality) {
         let known = self.0.entry(replica).or_insert(finality);
         *known = finality.max(*known);
     }
 
     /// Everybody who has signed.
     #[must_use]
-    pub fn all(&self) -> Voters {
+    pub(crate) fn all(&self) -> Voters {
         self.0.keys().copied().collect()
     }
 
     /// Those who are sure.
     #[must_use]
-    pub fn decided(&self) -> Voters {
+    pub(crate) fn decided(&self) -> Voters {
         self.of(|finality| finality == Finality::Decided)
     }
 
     /// The sets of nodes whose signatures count together: of each regency, with those who are sure. Never empty sets.
-    pub fn together(&self) -> impl Iterator<Item = Voters> {
+    pub(crate) fn together(&self) -> impl Iterator<Item = Voters> {
         let finalities: BTreeSet<Finality> = self.0.values().copied().collect();
         finalities.into_iter().map(|one| self.of(|other| other == one || other == Finality::Decided))
     }

@@ -4,7 +4,7 @@
 //! durable in turn: a block that was served is at most one interval away from the disk, and can be had again from the
 //! nodes' decisions until then.
 
-pub(crate) mod config_difference;
+mod config_difference;
 mod governed;
 mod level;
 pub mod room;

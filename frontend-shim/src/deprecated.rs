@@ -64,7 +64,6 @@ moved! {
     ledger => block_store::ledger,
     library_pace => replica_host::log::library_pace,
     local_msp => crate::identity::local_msp,
-    node_handle => crate::links::node_handle,
     node_limits => frontend_client::limits {
         pub use frontend_client::limits::BATCH_BYTES_MAX as BUNDLE_BYTES_MAX;
         pub use frontend_client::limits::BATCH_ENVELOPES_MAX as BUNDLE_ENVELOPES_MAX;

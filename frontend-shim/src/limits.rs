@@ -13,41 +13,41 @@ pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// Envelopes up to this length are taken whatever the channels allow, so that their clients are told what is wrong in the usual words. Longer ones
 /// only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
-pub const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
+pub(crate) const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 
 /// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left out when it is ordered.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// Longest health check: the name of a service.
-pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
+pub(crate) const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
 /// Bytes of long messages that are under way, over all clients: announced and not whole, or not judged yet. Each has room for all of it. Clients of one host
 /// have half. Of envelopes of 10 MB that is 25 at a time; the nodes acknowledge 6 at a time.
-pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The same for messages up to [`MESSAGE_STEP_BYTES`].
-pub const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot take it.
-pub const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// What has come of messages that wait for such room, [`STREAM_WINDOW_BYTES`] of each at most. More are refused.
-pub const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The same for one connection. What waits is not read and fills the connection's window, through which the messages that have room must still come.
-pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
+pub(crate) const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// A message goes on if so many bytes of it arrive, or a sixteenth.
-pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
+pub(crate) const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 
 /// How long a message may stand still: 10 MB may take a quarter of an hour.
-pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same when others need its room: 10 MB may take more than two minutes.
-pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
+pub(crate) const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for each transaction.
-pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
+pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
 /// Client connections that a process has open at a time, if it may open twice as many files. Idle ones give way to new ones.
 pub const CONNECTIONS_MAX: usize = 8_192;
@@ -56,7 +56,7 @@ pub const CONNECTIONS_MAX: usize = 8_192;
 pub const STREAMS_MAX: usize = 100_000;
 
 /// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
-pub const THROTTLED_CLIENTS_MAX: usize = 10_000;
+pub(crate) const THROTTLED_CLIENTS_MAX: usize = 10_000;
 
 /// Bytes a client may send on one stream before we have read them.
 pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
@@ -66,61 +66,61 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
 
 /// Streams that a client may open and cancel before they were looked at. A gateway cancels every stream it has opened,
 /// and many of them can arrive in one read.
-pub const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
+pub(crate) const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
 
 /// Bytes of blocks a Deliver stream may have handed to its connection that are not written yet, before it takes the
 /// next block. So an idle reader costs one block, or this much in smaller ones.
 pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 
 /// Blocks that are being read from the disk for Deliver streams at a time.
-pub const DELIVER_READS_MAX: usize = 4;
+pub(crate) const DELIVER_READS_MAX: usize = 4;
 
 /// Longest Deliver request. It is kept as long as it is served, to be judged again; those of Fabric's clients have a few
 /// thousand bytes.
-pub const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Envelopes of one Broadcast stream that wait for their answer; with so many the stream is not read.
 pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 
 /// Bytes of envelopes that are being judged or wait for it, over all streams; with so many no stream is read.
-pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Envelopes from this length on are judged apart from the others. Endorsed transactions have some thousand bytes.
-pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
+pub(crate) const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
 /// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
-pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// What an envelope costs of that besides its own bytes, so that many tiny ones are bounded too.
-pub const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
+pub(crate) const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
 /// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were wrapped
 /// into. Further ones are refused.
 pub const UPDATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// What an update costs of that besides its own bytes.
-pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
+pub(crate) const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// How long an update is followed after it was taken.
-pub const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
+pub(crate) const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// How often an update that was overtaken is offered to nodes that are out of reach, and how long after each time.
-pub const UPDATE_ATTEMPTS_MAX: usize = 60;
+pub(crate) const UPDATE_ATTEMPTS_MAX: usize = 60;
 /// See [`UPDATE_ATTEMPTS_MAX`].
-pub const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.
-pub const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a connection may be idle before the server asks whether the client is still there.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// How long the client has to answer that.
-pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Greatest distance of a Deliver request's timestamp from the clock here, unless the operator says otherwise
 /// (contract §1.4).
-pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
+pub(crate) const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;

@@ -1,7 +1,7 @@
 //! A frontend as a process of its own, with the parts that a node shares: its log and its status report.
 
 pub mod config;
-pub(crate) mod group_frontends;
+mod group_frontends;
 pub mod log;
 pub mod standalone;
 pub mod status;

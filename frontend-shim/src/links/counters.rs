@@ -85,7 +85,7 @@ pub struct ChannelCounters {
 
 /// The live numbers behind [`NodeCounters`].
 #[derive(Debug)]
-pub struct NodeRecord {
+pub(crate) struct NodeRecord {
     replica: ReplicaId,
     name: String,
     pub(crate) connected: AtomicBool,
@@ -101,7 +101,7 @@ pub struct NodeRecord {
 impl NodeRecord {
     /// Nothing seen yet of the replica that log lines call `name`.
     #[must_use]
-    pub fn new(replica: ReplicaId, name: String) -> Self {
+    pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
         Self {
             replica,
             name,
@@ -116,20 +116,14 @@ impl NodeRecord {
         }
     }
 
-    /// Whose record it is.
-    #[must_use]
-    pub const fn replica(&self) -> ReplicaId {
-        self.replica
-    }
-
     /// What log lines call it.
     #[must_use]
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Counts a misbehaviour, and names the node in the log unless it was named for the same just now.
-    pub fn report(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
+    pub(crate) fn report(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
         let count = self.misbehaviour_counts[misbehaviour as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if self.is_due(misbehaviour) {
             tracing::warn!("{} {misbehaviour} ({count} so far): {detail}", self.name);
@@ -138,13 +132,13 @@ impl NodeRecord {
 
     /// How often this was held against it.
     #[must_use]
-    pub fn count(&self, misbehaviour: Misbehaviour) -> u64 {
+    pub(crate) fn count(&self, misbehaviour: Misbehaviour) -> u64 {
         self.misbehaviour_counts[misbehaviour as usize].load(Ordering::Relaxed)
     }
 
     /// The numbers as they are now.
     #[must_use]
-    pub fn snapshot(&self) -> NodeCounters {
+    pub(crate) fn snapshot(&self) -> NodeCounters {
         NodeCounters {
             replica: self.replica.0,
             name: self.name.clone(),

@@ -20,11 +20,11 @@ use crate::links::frame::ToNode;
 
 /// A node of the group.
 #[derive(Debug)]
-pub struct NodeHandle {
+pub(crate) struct NodeHandle {
     /// Its place in the view.
-    pub replica: ReplicaId,
+    pub(crate) replica: ReplicaId,
     /// What has been seen of it.
-    pub record: NodeRecord,
+    pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
 }
@@ -32,12 +32,12 @@ pub struct NodeHandle {
 /// The frame was not taken: there is no session, or too much waits already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node takes no more now")]
-pub struct NotSent;
+pub(crate) struct NotSent;
 
 impl NodeHandle {
     /// A node without a session.
     #[must_use]
-    pub fn new(replica: ReplicaId, name: String) -> Self {
+    pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
         Self {
             replica,
             record: NodeRecord::new(replica, name),
@@ -48,7 +48,7 @@ impl NodeHandle {
 
     /// Does a session stand?
     #[must_use]
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.record.connected.load(Ordering::Relaxed)
     }
 
@@ -56,7 +56,7 @@ impl NodeHandle {
     ///
     /// # Errors
     /// It was not taken.
-    pub fn send(&self, frame: Bytes) -> Result<(), NotSent> {
+    pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
         let outbox = self.outbox.load();
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
@@ -73,7 +73,7 @@ impl NodeHandle {
     }
 
     /// A session stands from now on; gives the outbox that its writer drains.
-    pub fn open(&self) -> Arc<Outbox> {
+    pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));
         self.record.connected.store(true, Ordering::Relaxed);
