@@ -29,12 +29,6 @@ impl Support {
         *known = finality.max(*known);
     }
 
-    /// Everybody who has signed.
-    #[must_use]
-    pub(crate) fn all(&self) -> Voters {
-        self.0.keys().copied().collect()
-    }
-
     /// Those who are sure.
     #[must_use]
     pub(crate) fn decided(&self) -> Voters {

@@ -264,7 +264,7 @@ impl Collector {
     }
 
     async fn certify(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
-        let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(&certified));
+        let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(certified));
         let writing = move || ledger.certify(number, slot0);
         Ok(tokio::task::spawn_blocking(writing).await.map_err(|_| CollectorError::Ended)??)
     }
@@ -348,7 +348,7 @@ fn start_at(
 
 fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
     let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
-    inbox.nodes()[replica.index()].record.report(misbehaviour, &detail);
+    inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
 }
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -85,7 +85,7 @@ pub struct ChannelCounters {
 
 /// The live numbers behind [`NodeCounters`].
 #[derive(Debug)]
-pub(crate) struct NodeRecord {
+pub struct NodeRecord {
     replica: ReplicaId,
     name: String,
     pub(crate) connected: AtomicBool,
@@ -101,7 +101,7 @@ pub(crate) struct NodeRecord {
 impl NodeRecord {
     /// Nothing seen yet of the replica that log lines call `name`.
     #[must_use]
-    pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
+    pub fn new(replica: ReplicaId, name: String) -> Self {
         Self {
             replica,
             name,
@@ -116,14 +116,20 @@ impl NodeRecord {
         }
     }
 
+    /// Whose record it is.
+    #[must_use]
+    pub const fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
     /// What log lines call it.
     #[must_use]
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Counts a misbehaviour, and names the node in the log unless it was named for the same just now.
-    pub(crate) fn report(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
+    pub fn complain(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
         let count = self.misbehaviour_counts[misbehaviour as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if self.is_due(misbehaviour) {
             tracing::warn!("{} {misbehaviour} ({count} so far): {detail}", self.name);
@@ -132,13 +138,13 @@ impl NodeRecord {
 
     /// How often this was held against it.
     #[must_use]
-    pub(crate) fn count(&self, misbehaviour: Misbehaviour) -> u64 {
+    pub fn count(&self, misbehaviour: Misbehaviour) -> u64 {
         self.misbehaviour_counts[misbehaviour as usize].load(Ordering::Relaxed)
     }
 
     /// The numbers as they are now.
     #[must_use]
-    pub(crate) fn snapshot(&self) -> NodeCounters {
+    pub fn snapshot(&self) -> NodeCounters {
         NodeCounters {
             replica: self.replica.0,
             name: self.name.clone(),
@@ -178,9 +184,9 @@ mod tests {
     fn every_misbehaviour_is_counted_and_the_first_of_an_interval_logged() {
         let record = NodeRecord::new(ReplicaId(2), "node 3".to_owned());
         for _ in 0..5 {
-            record.report(Misbehaviour::WrongHeader, &"block 7");
+            record.complain(Misbehaviour::WrongHeader, &"block 7");
         }
-        record.report(Misbehaviour::Refused, &"another group");
+        record.complain(Misbehaviour::Refused, &"another group");
         assert_eq!((record.count(Misbehaviour::WrongHeader), record.count(Misbehaviour::Refused)), (5, 1));
         assert!(!record.is_due(Misbehaviour::WrongHeader), "logged just now");
         assert!(record.is_due(Misbehaviour::Garbage));

@@ -64,7 +64,7 @@ impl Inbox {
             (number == blocks.next(), blocks.put(node.replica, push))
         };
         if let Err((misbehaviour, what)) = outcome {
-            node.record.report(misbehaviour, &format!("channel {}, block {number}: {what}", self.channel.id()));
+            node.record.complain(misbehaviour, &format!("channel {}, block {number}: {what}", self.channel.id()));
         }
         if is_next {
             self.changed.notify_one();

@@ -102,7 +102,7 @@ impl Link for NodeHandle {
             Observation::Held => _ = self.record.held.fetch_add(1, Ordering::Relaxed),
             Observation::Overloaded => _ = self.record.overloaded.fetch_add(1, Ordering::Relaxed),
             Observation::Lagging(is_lagging) => self.record.lagging.store(is_lagging, Ordering::Relaxed),
-            Observation::Garbage(what) => self.record.report(Misbehaviour::Garbage, &what),
+            Observation::Garbage(what) => self.record.complain(Misbehaviour::Garbage, &what),
         }
     }
 }

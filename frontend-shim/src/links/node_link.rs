@@ -213,11 +213,11 @@ impl NodeLink {
     fn on_ended(&self, outcome: &Result<(), LinkError>, last_logged: &mut Option<Instant>) {
         let Err(error) = outcome else { return };
         match error {
-            LinkError::Refused(_) | LinkError::Version(_) => self.node.record.report(Misbehaviour::Refused, error),
+            LinkError::Refused(_) | LinkError::Version(_) => self.node.record.complain(Misbehaviour::Refused, error),
             LinkError::Malformed(_)
             | LinkError::OutOfPlace(_)
             | LinkError::Frame(FrameError::TooLong { .. } | FrameError::Empty) => {
-                self.node.record.report(Misbehaviour::Garbage, error);
+                self.node.record.complain(Misbehaviour::Garbage, error);
             }
             _ if last_logged.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) => {}
             _ => {

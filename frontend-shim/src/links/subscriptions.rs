@@ -106,14 +106,14 @@ impl Subscriptions {
         let mut state = self.lock();
         let of_node = &mut state.opened[node.replica.index()];
         if of_node.len() >= CHANNELS_MAX && !of_node.contains_key(&opened.channel) {
-            node.record.report(Misbehaviour::Garbage, &"more open channels than a group can have");
+            node.record.complain(Misbehaviour::Garbage, &"more open channels than a group can have");
             return None;
         }
         of_node.insert(opened.channel.clone(), opened.genesis);
         let inbox = state.inboxes.get(&opened.channel).cloned();
         if inbox.as_ref().is_some_and(|inbox| inbox.genesis() != opened.genesis) {
             let detail = format!("channel {} began with another block there than here", opened.channel);
-            node.record.report(Misbehaviour::WrongHeader, &detail);
+            node.record.complain(Misbehaviour::WrongHeader, &detail);
         }
         self.open_if_enough(&state, &opened.channel);
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
@@ -140,7 +140,7 @@ impl Subscriptions {
         match inbox {
             Some(inbox) => inbox.put(node, push),
             // Normal for a moment after a channel was removed here; otherwise a block that nobody asked for.
-            None => node.record.report(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
+            None => node.record.complain(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
         }
     }
 
