@@ -1,17 +1,17 @@
-//! The data of a block as one node hands it to another: what has to be true of its bytes before anybody stores them.
+//! Validates the encoding of block data that another node sends, before it is stored.
 
 use bytes::Bytes;
 use fabric_proto::block::check_entries;
 use fabric_proto::common::BlockData;
 use prost::Message as _;
 
-/// Reads an encoded `common.BlockData`, which no correct node sends in another form than the one it is stored in.
+/// Decodes a `common.BlockData`. A correct node sends it only in the form in which it is stored.
 ///
-/// A hash of entries does not say where one ends, and an encoding can be padded, so the form is checked too: peers would
-/// refuse the block, and ledgers must be equal. Whether it is the *right* data, the header's data hash says.
+/// The data hash does not cover the borders between entries, and an encoding can be padded. So the form is checked too:
+/// peers would refuse such a block, and ledgers must be equal. The caller still has to compare the header's data hash.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The data does not parse, has an invalid entry, or is not canonical.
 pub fn read_body(body: &Bytes) -> Result<BlockData, String> {
     let data = BlockData::decode(body.clone()).map_err(|e| e.to_string())?;
     check_entries(&data.data).map_err(|e| e.to_string())?;

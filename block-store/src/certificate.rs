@@ -1,22 +1,27 @@
-//! What certifies a block: one rule for whoever collects signatures one by one ([`frontend_client::tally`]) and for whoever is handed a
-//! whole set that somebody else has collected.
+//! The rule for which signatures certify a block.
 //!
-//! The signatures verify over one header and one metadata value; their signers satisfy the channel's BlockValidation policy,
-//! because peers will ask for that; *and* the members who made them are enough for the protocol:
+//! It applies both to signatures that are collected one by one ([`frontend_client::tally`]) and to a complete set from
+//! another node.
 //!
-//! - **Where members lie**, a quorum by weight. `f + 1` would do for blocks that are decided, but some are final before that, and
-//!   by a quorum only; a signature does not say which of the two its signer meant.
-//! - **Where members only crash**, one of them: whoever says that a block is decided has told the truth.
+//! All signatures verify over one header and one metadata value. Their signers satisfy the channel's BlockValidation
+//! policy, because peers check it. The members that signed are also enough for the protocol:
 //!
-//! **On type etcdraft** the configuration does not say by which identity a consenter signs. A collector knows from whose link a
-//! signature came, and so what it weighs. Whoever is handed a set does not, and asks for `f + 1` distinct signers in the place
-//! of a quorum, all of organisations that run orderers. That refuses nothing that was collected, since every quorum has more heads
-//! than that, whatever it weighs. And it is safe: one of them is correct and has signed what is decided, or what will be, because
-//! members sign earlier only on channels whose policy nobody but a quorum satisfies ([`crate::group::policy`]). Organisations that
-//! pass for several signers with certificates of their own making deceive the peers of such a channel as well: there the policy
-//! alone counts. Who knows a block's header by its hash can be deceived about the metadata value alone, and compares the config
-//! block that it names with the one that he knows. Consenters that share one identity are one signer: their blocks may have to be
-//! certified anew where they are fetched.
+//! - **With Byzantine faults**, a quorum by weight. `f + 1` would do for decided blocks. But a tentative block is final
+//!   only by a quorum, and a signature does not tell the two kinds apart.
+//! - **With crash faults only**, one member: a block that it reports as decided is decided.
+//!
+//! **On type etcdraft** the configuration does not name the identity with which a consenter signs. A collector knows a
+//! signature's weight from the link that it came over. The verifier of a complete set does not. Instead of a quorum it
+//! requires `f + 1` distinct signers, all of organisations that run orderers.
+//!
+//! This refuses no collected set, since every quorum has more members than that, whatever their weights. It is safe,
+//! because one signer is correct and signed a block that is or will be decided: members sign tentatively only on
+//! channels whose policy only a quorum satisfies ([`crate::group::policy`]).
+//!
+//! An organisation can pose as several signers by issuing itself certificates. That also deceives the peers of such a
+//! channel, which check only the policy. A node that knows the header's hash can be deceived only about the metadata
+//! value, and compares the config block named there with the one that it knows. Consenters that share an identity count
+//! as one signer, so their blocks may have to be certified again after they are fetched.
 
 #[cfg(test)]
 mod tally_tests;
@@ -38,7 +43,7 @@ use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
 
-/// Who may sign blocks under one configuration of a channel, and whose signatures certify one.
+/// Verifies the block signatures of single members under one configuration of a channel.
 #[derive(Debug)]
 pub struct PushVerifier {
     group: Arc<OrderingGroup>,
@@ -49,19 +54,19 @@ pub struct PushVerifier {
     orderer_msps: BTreeSet<String>,
 }
 
-/// Why there is no judge for a block.
+/// Why no verifier can be made for a block.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifierError {
-    /// The ledger does not tell the configuration.
+    /// The configuration cannot be read from the ledger.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Its consenters are others.
+    /// The config block with this number names other consenters.
     #[error("config block {0} gives the channel to another ordering group")]
     Moved(u64),
 }
 
 impl PushVerifier {
-    /// The judge for blocks under this configuration, which `group` orders.
+    /// The verifier for blocks under this configuration, which `group` orders.
     #[must_use]
     pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
         let names_signers = config.consenters().iter().all(|consenter| consenter.identity.is_some());
@@ -70,7 +75,7 @@ impl PushVerifier {
         Self { group, blocks: BlockVerifier::new(config), names_signers, orderer_msps }
     }
 
-    /// The judge for the block after `last`: the configuration is the one in force there, which the ledger has.
+    /// The verifier for the block after `last`: the configuration is the one in force there, which the ledger has.
     ///
     /// # Errors
     /// See [`VerifierError`].
@@ -92,11 +97,11 @@ impl PushVerifier {
         self.group.view().is_delivery_quorum(members) && self.satisfy_policy(signers)
     }
 
-    /// The same where nobody can tell which members these distinct signers are.
+    /// Like `are_enough`, for distinct signers that cannot be mapped to members.
     fn are_enough_unnamed(&self, signers: &[VerifiedSigner]) -> bool {
         let view = self.group.view();
         let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
-        // Heads are counted, so any will do.
+        // Only the number of signers counts, so any replica ids will do.
         let heads = view.replicas().zip(orderers).map(|(head, _)| head).collect();
         let is_one_correct = match view.fault_model() {
             FaultModel::Byzantine => view.is_any_correct(heads),
@@ -115,7 +120,7 @@ impl PushVerifier {
     }
 }
 
-/// A block signature that is good.
+/// A verified block signature.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Signed {
     signer: VerifiedSigner,
@@ -129,7 +134,6 @@ pub fn slot0(certified: &Certified<Signed>) -> Bytes {
     signatures_slot(certified.value.clone(), signatures)
 }
 
-/// For whoever collects signatures from the members themselves.
 impl SignatureVerifier for PushVerifier {
     type Signed = Signed;
 
@@ -148,31 +152,31 @@ impl SignatureVerifier for PushVerifier {
     }
 }
 
-/// Judges whole sets of signatures under one configuration, as somebody hands them over who had collected them.
+/// Verifies complete sets of signatures from other nodes under one configuration.
 #[derive(Debug)]
 pub struct CertificateVerifier(PushVerifier);
 
-/// What a set of signatures is worth.
+/// The result of verifying a set of signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It certifies the block.
     Certified,
-    /// All are good, and too few: the block was not certified where it comes from.
+    /// The signatures are valid but too few: the block was not certified at its source.
     TooFew,
-    /// One of them is not good: no correct node hands out such a set.
+    /// A signature is invalid or repeated. No correct node sends such a set.
     Wrong(String),
 }
 
 impl CertificateVerifier {
-    /// The judge for the block after `last`, under the configuration in force there, which the ledger has.
+    /// The verifier for the block after `last`, under the configuration in force there, which the ledger has.
     ///
     /// # Errors
-    /// There is none, see [`VerifierError`].
+    /// See [`VerifierError`].
     pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
         PushVerifier::after(ledger, last, group).map(|(verifier, _)| Self(verifier))
     }
 
-    /// Judges the content of the signatures slot of the block with this header.
+    /// Verifies the content of the signatures slot of the block with this header.
     #[must_use]
     pub fn judge(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
         let Self(verifier) = self;
@@ -208,7 +212,7 @@ mod tests {
     use super::*;
     use crate::group::ordering_group;
 
-    /// Of a chain that Fabric's own orderers signed.
+    /// A block of a chain that Fabric's own orderers signed.
     fn real(number: u64) -> Block {
         let path = format!("{}/../frontend-shim/tests/data/chain/{number}.block", env!("CARGO_MANIFEST_DIR"));
         Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap()

@@ -1,7 +1,7 @@
-//! What the config blocks of a ledger say: which configuration is in force where, and which group orders which stretch.
+//! Reads from a ledger's config blocks which group ordered which blocks.
 //!
-//! A config block that names other consenters is the last block of the group before, and the group of the new consenters
-//! goes on after it (protocol.md, Succession). The chain alone says how often that has happened, and where.
+//! A config block that names other consenters is the last block of the old group. The group of the new consenters
+//! continues after it (PROTOCOL.md#normal-phase, Succession). The chain alone shows how often and where that happened.
 
 use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
 use fabric_proto::common::Block;
@@ -12,30 +12,30 @@ use replica_host::settings::GroupSettings;
 use crate::group::{GroupError, OrderingGroup, ordering_group_after};
 use crate::ledger::{Ledger, LedgerError, Tip};
 
-/// A stretch of a chain that one group orders.
+/// Consecutive blocks that one group orders.
 #[derive(Clone, Debug)]
 pub struct ConsenterSpan {
     /// The config block that named its consenters first: block 0, or the last one that the group before ordered.
     pub founded_at: Tip,
     /// How often the chain had moved to other consenters.
     pub moves: u64,
-    /// The latest configuration of the stretch.
+    /// The latest configuration of the span.
     pub config: ChannelConfig,
 }
 
-/// Why a ledger does not tell its configurations.
+/// Why the configurations cannot be read from a ledger.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The ledger cannot be read.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// It does not hold a block that a later one names, or none at all.
+    /// The ledger is empty, or lacks a block that a later one names.
     #[error("the ledger lacks block {0}, which the configuration depends on")]
     Missing(u64),
     /// A stored block does not parse.
     #[error("block {0} in the ledger is malformed: {1}")]
     Block(u64, prost::DecodeError),
-    /// A stored block does not say under which configuration it is.
+    /// A stored block does not name its last config block.
     #[error("block {0} in the ledger does not name its configuration: {1}")]
     Metadata(u64, MetadataError),
     /// A config block that this version does not read.
@@ -43,7 +43,7 @@ pub enum HistoryError {
     Config(u64, ConfigError),
 }
 
-/// The stretches of the chain in a ledger, the first one first; never none. Reads every config block.
+/// The spans of a ledger's chain, oldest first; at least one. Reads every config block.
 ///
 /// # Errors
 /// The ledger holds no block, or cannot be read.
@@ -72,34 +72,34 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
     Ok(consenter_spans)
 }
 
-/// The stretch that block `number` belongs to. Block 0, which nobody orders, is taken for the first one's.
+/// The span that block `number` belongs to. Block 0, which no group orders, counts to the first.
 #[must_use]
 pub fn span_of(consenter_spans: &[ConsenterSpan], number: u64) -> Option<&ConsenterSpan> {
     consenter_spans.iter().rev().find(|span| span.founded_at.number < number).or_else(|| consenter_spans.first())
 }
 
 impl ConsenterSpan {
-    /// The group of its consenters, where members are set up like this.
+    /// The group that its consenters form under these settings.
     ///
     /// # Errors
-    /// They cannot form one.
+    /// The consenters cannot form a group.
     pub fn group(&self, settings: &GroupSettings) -> Result<OrderingGroup, GroupError> {
         ordering_group_after(&self.config, self.moves, settings)
     }
 }
 
-/// The number of the config block under which the block after `number` stands.
+/// The number of the config block that governs the block after `number`.
 ///
 /// # Errors
-/// The ledger lacks the block, or it does not say so.
+/// The ledger lacks the block, or the block names no config block.
 pub fn last_config(ledger: &Ledger, number: u64) -> Result<u64, HistoryError> {
     last_config_index(&read(ledger, number)?).map_err(|error| HistoryError::Metadata(number, error))
 }
 
-/// What config block `number` configures.
+/// The configuration in config block `number`.
 ///
 /// # Errors
-/// The ledger lacks it, or it is none that this version reads.
+/// The ledger lacks the block, or this version cannot read its configuration.
 pub fn config_of(ledger: &Ledger, number: u64) -> Result<ChannelConfig, HistoryError> {
     configured_by(&read(ledger, number)?, number)
 }

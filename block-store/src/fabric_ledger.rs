@@ -1,13 +1,14 @@
-//! Reading the block files of Fabric's orderers: what a node finds that takes the place of one.
+//! Reads the block files of a Fabric orderer that a node replaces.
 //!
 //! Facts (Fabric v2.5 and v3.1, `common/ledger/blkstorage`): below `FileLedger.Location`, `chains/<channel>/` holds
-//! `blockfile_000000` and those after it. A file is a sequence of blocks, each the varint of its length and so many bytes:
+//! `blockfile_000000` and those after it. A file is a sequence of blocks, each the varint of its length followed by its
+//! bytes:
 //!
 //! ```text
 //! number, data hash, previous hash | count, envelopes | count, metadata slots     (varints; bytes with their length before)
 //! ```
-//! The last file may end in the middle of a block, when the orderer lost power: that block was never used. Files are only
-//! read. Every length is checked against what is left before memory is taken for it.
+//! The last file may end in the middle of a block, when the orderer lost power: that block was never used. Files are
+//! only read. Every length is checked against what is left before memory is allocated.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _};
@@ -22,18 +23,18 @@ use crate::limits::LEDGER_RECORD_BYTES_MAX;
 /// Why block files cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FabricLedgerError {
-    /// The disk.
+    /// A file or folder cannot be read.
     #[error("{path}: {source}", path = path.display())]
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Bytes that Fabric does not write.
     #[error("{path}, block at offset {offset}: {what}", path = path.display())]
     Malformed {
-        /// The file.
+        /// The block file.
         path: PathBuf,
         /// Where the block begins.
         offset: u64,
@@ -42,8 +43,8 @@ pub enum FabricLedgerError {
     },
 }
 
-/// The chains that an orderer of Fabric keeps in a folder, with the folder of each. Channels whose removal it had begun, and
-/// those without any block, are not among them.
+/// The chains that an orderer of Fabric keeps in a folder, with the folder of each. Channels whose removal it had
+/// begun, and those without any block, are not among them.
 ///
 /// # Errors
 /// The folder cannot be read.
@@ -68,7 +69,7 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
     Ok(chains)
 }
 
-/// The blocks of one chain, from the first on.
+/// The blocks of one chain, in order.
 #[derive(Debug)]
 pub struct FabricBlocks {
     dir: PathBuf,
@@ -89,13 +90,13 @@ struct BlockFile {
 }
 
 impl FabricBlocks {
-    /// Those in the folder of a chain, see [`chains`].
+    /// Opens the folder of a chain, see [`chains`].
     #[must_use]
     pub fn open(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), number: 0, file: None }
     }
 
-    /// Gives up at the first error: what follows it cannot be told apart.
+    /// Stops at the first error: the borders of later blocks are unknown.
     fn next_block(&mut self) -> Result<Option<Block>, FabricLedgerError> {
         loop {
             let file = match &mut self.file {
@@ -209,7 +210,7 @@ fn read_block(mut bytes: Bytes) -> Result<Block, &'static str> {
 
 fn list(bytes: &mut Bytes) -> Option<Vec<Bytes>> {
     let count = varint(bytes)?;
-    // Each takes at least the byte of its length, so nothing is allocated for what is not there.
+    // Each item takes at least one byte, so a false count allocates nothing.
     (0..count).map(|_| slice(bytes)).collect()
 }
 
@@ -241,7 +242,7 @@ fn block_file(dir: &Path, number: u32) -> PathBuf {
 /// Where an orderer keeps its chains.
 const CHAINS: &str = "chains";
 
-/// Where it notes channels whose removal has begun.
+/// Where an orderer notes the channels whose removal has begun.
 const PENDING_REMOVALS: &str = "pendingops/remove";
 
 /// Bytes of a block's length that Fabric looks at.

@@ -1,9 +1,9 @@
-//! How a node reads the blocks it lacks from another one, and the bytes of it.
+//! The messages with which a node fetches missing blocks from another node.
 //!
-//! A reader comes through the door of frontend sessions and begins with [`ToNode::Read`](frontend_shim::links::frame::ToNode::Read)
-//! where a frontend says Hello. It is welcomed or refused, and then asks; every ask is answered before the next is read,
-//! so that nothing waits anywhere but one block and what the sockets hold. Nothing is signed here: links are believed
-//! because they hash to a header that the reader knows already, blocks because they belong to such a header.
+//! A reader connects like a frontend, but sends `ToNode::Read` of `frontend-shim` instead of Hello. Once welcomed, it
+//! sends requests. The node answers each before it reads the next, so only one block and the socket buffers are
+//! pending. No message is signed. The reader verifies links by hashing them up to a header that it knows, and blocks
+//! against those headers.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -18,20 +18,20 @@ use crate::ledger::Link;
 /// From a reader to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// "What do the headers say from block `last` downwards?" Answered by [`Told::Links`].
+    /// Requests the headers from block `last` downwards. Answered by [`Told::Links`].
     Links {
-        /// Which channel.
+        /// The channel whose chain is read.
         channel: ChannelId,
-        /// The highest block of them.
+        /// The number of the highest block.
         last: u64,
         /// How many, [`LINKS_MAX`] at most.
         count: u16,
     },
-    /// "Give me these blocks." Answered by some [`Told::Block`] in order, and [`Told::End`].
+    /// Requests consecutive blocks. Answered by some [`Told::Block`] in order, then [`Told::End`].
     Blocks {
-        /// Which channel.
+        /// The channel whose chain is read.
         channel: ChannelId,
-        /// The first.
+        /// The number of the first block.
         from: u64,
         /// How many, [`BLOCKS_MAX`] at most.
         count: u16,
@@ -41,22 +41,22 @@ pub enum Ask {
 /// From a node to a reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// The reader may ask.
+    /// The node accepts the reader's requests.
     Welcome,
-    /// It may not, and why.
+    /// The node refuses the reader, for this reason.
     Refused(String),
-    /// Downwards from the one that was asked for; fewer when the node has no more, or does not say more at a time.
+    /// Headers from the requested one downwards. Fewer than requested if the node has no more or limits its answers.
     Links(Vec<Link>),
-    /// A block.
+    /// The next of the requested blocks.
     Block(GivenBlock),
     /// Nothing more comes; the block with this number would have been next.
     End(u64),
 }
 
-/// A block with what signatures the node has under it.
+/// A block with the signatures that the node has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenBlock {
-    /// Its number.
+    /// The block's number in the chain.
     pub number: u64,
     /// The content of its slot SIGNATURES: a certificate, or the node's own signature alone.
     pub signatures: Bytes,
@@ -82,7 +82,7 @@ impl Ask {
     /// Reads a message out of a frame.
     ///
     /// # Errors
-    /// The frame holds none.
+    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload);
         let (channel, number, count) = (decode_channel(&mut reader)?, reader.u64()?, reader.u16()?);
@@ -126,7 +126,7 @@ impl Told {
     /// Reads a message out of a frame.
     ///
     /// # Errors
-    /// The frame holds none; nothing good follows from such a sender.
+    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload);
         let message = match frame.kind {
@@ -136,7 +136,7 @@ impl Told {
                 if reason.len() > REASON_BYTES_MAX {
                     return Err(CodecError::Count(reason.len() as u64));
                 }
-                // It goes to a log: nothing in it may break a line or pretend to be another.
+                // The reason is logged, so it must not break or forge a line.
                 Self::Refused(String::from_utf8_lossy(&reason).replace(char::is_control, " "))
             }
             kind::LINKS => Self::Links(reader.list(LINKS_MAX, LINK_BYTES, |reader| {
@@ -167,7 +167,7 @@ impl GivenBlock {
     }
 }
 
-/// Kinds of frames, none of them a kind of the frontends' sessions.
+/// Frame kinds, distinct from those of frontend sessions.
 mod kind {
     pub(super) const ASK_LINKS: u8 = 33;
     pub(super) const ASK_BLOCKS: u8 = 34;

@@ -1,10 +1,10 @@
 //! The ordering group of a channel: its consenters in the order of their ids are the replicas `0..n`.
 //!
-//! The group's id is the hash of the consenters' ids and pinned keys and of an incarnation, so channels with the same
-//! consenters share one group, and a renewed certificate, host or port changes nothing. The incarnation counts how often
-//! the chain has moved to other consenters ([`crate::consenter_history`]), so a channel that comes back to a set comes to another group.
-//! Settings that its members share ([`replica_host::settings`]) are hashed too, unless they are those of every group before
-//! there were any. Nodes and frontends compute it from the same function.
+//! The group's id hashes the consenters' ids, their pinned keys and an incarnation. So channels with the same
+//! consenters share one group, and a renewed certificate, host or port changes nothing. The incarnation counts how
+//! often the chain has moved to other consenters ([`crate::consenter_history`]): a channel that returns to an earlier
+//! set gets a new group. Shared settings ([`replica_host::settings`]) are hashed too, unless they are the plain ones of
+//! groups that predate settings. Nodes and frontends compute the id with the same function.
 
 pub mod policy;
 
@@ -26,25 +26,24 @@ pub struct OrderingGroup {
     consenters: Vec<Consenter>,
     /// The id of the group that the same consenters are under plain settings.
     plain_id: GroupId,
-    /// What it goes by.
+    /// The settings in force.
     settled: Settled,
-    /// What that was settled from, for the groups that come after this one.
+    /// The settings as configured, for successor groups.
     configured: GroupSettings,
 }
 
 /// Why the consenters of a channel are no ordering group.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// Too many of them.
+    /// There are too many consenters.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// Two of them have one key, so one could speak as the other.
+    /// Two consenters share a key, so one could impersonate the other.
     #[error("consenters {0} and {1} have the same key")]
     SharedKey(u32, u32),
 }
 
-/// The group that the consenters of this configuration are if they have had no predecessors, under default settings: for
-/// whoever wants to know the members alone.
+/// The first group of these consenters under default settings, for callers that need only the members.
 ///
 /// # Errors
 /// The consenters cannot form a group.
@@ -52,8 +51,7 @@ pub fn ordering_group(config: &ChannelConfig) -> Result<OrderingGroup, GroupErro
     ordering_group_after(config, FIRST_INCARNATION, &GroupSettings::default())
 }
 
-/// The group that orders a channel of this configuration after so many moves to other consenters, where members are set up
-/// like this.
+/// The group that orders a channel with this configuration and these settings after `moves` changes of consenters.
 ///
 /// # Errors
 /// The consenters cannot form a group.
@@ -98,7 +96,7 @@ impl OrderingGroup {
         &self.view
     }
 
-    /// Names the group.
+    /// The hash that identifies the group.
     #[must_use]
     pub const fn id(&self) -> GroupId {
         self.view.group()
@@ -110,7 +108,7 @@ impl OrderingGroup {
         self.moves
     }
 
-    /// The settings that it goes by.
+    /// The settings in force in this group.
     #[must_use]
     pub const fn settings(&self) -> &GroupSettings {
         &self.settled.in_force
@@ -122,14 +120,13 @@ impl OrderingGroup {
         self.settled.misfit.as_ref()
     }
 
-    /// What the same consenters are called under the settings of every group before there were any: groups that share it
-    /// differ in their settings alone.
+    /// The id of the same consenters under plain settings. Groups that share it differ only in their settings.
     #[must_use]
     pub const fn plain_id(&self) -> GroupId {
         self.plain_id
     }
 
-    /// The group that a channel of this one goes to with this configuration.
+    /// The successor group of a channel that takes on this configuration.
     ///
     /// # Errors
     /// Its consenters cannot form a group.
@@ -137,7 +134,7 @@ impl OrderingGroup {
         ordering_group_after(next, self.moves + 1, &self.configured)
     }
 
-    /// What its members and frontends say of it when they meet.
+    /// The parameters that members and frontends compare in their handshakes.
     #[must_use]
     pub fn terms(&self) -> HandshakeParameters {
         HandshakeParameters { members: self.plain_id(), settings: self.settings().clone() }
@@ -149,19 +146,19 @@ impl OrderingGroup {
         &self.consenters
     }
 
-    /// The consenter that a replica is.
+    /// The consenter entry of a replica.
     #[must_use]
     pub fn consenter(&self, replica: ReplicaId) -> Option<&Consenter> {
         self.consenters.get(replica.index())
     }
 
-    /// The replica that the consenter with this id is.
+    /// The replica of the consenter with this id.
     #[must_use]
     pub fn replica_of(&self, consenter: u32) -> Option<ReplicaId> {
         self.position(|member| member.id == consenter)
     }
 
-    /// The replica whose client or server TLS certificate has this key: whom an accepted connection comes from.
+    /// The replica whose client or server TLS certificate has this key. Identifies the peer of an accepted connection.
     #[must_use]
     pub fn replica_by_tls_key(&self, key: &Spki) -> Option<ReplicaId> {
         let key = key.der();
@@ -177,7 +174,7 @@ impl OrderingGroup {
         theirs.len() == self.consenters.len() && self.consenters.iter().zip(theirs).all(is_same)
     }
 
-    /// How log lines call a replica.
+    /// The name of a replica in log lines.
     #[must_use]
     pub fn name(&self, replica: ReplicaId) -> String {
         match self.consenter(replica) {
@@ -214,8 +211,8 @@ pub fn contact_of(consenter: &Consenter) -> Contact {
     }
 }
 
-/// The hash that names a group: of every member's id and pinned key, in order, the incarnation, and the settings if they are
-/// not plain.
+/// The hash that names a group: of every member's id and pinned key, in order, the incarnation, and the settings if
+/// they are not plain.
 fn group_id(consenters: &[Consenter], incarnation: u64, settings: &GroupSettings) -> GroupId {
     let mut hash = Sha256::new();
     hash.update(b"ordering group 1");
@@ -272,7 +269,7 @@ mod tests {
         assert_eq!(group.name(ReplicaId(2)), "node 3 at 127.0.0.1:7152");
     }
 
-    /// What the channel configuration pins and what TLS sees are read by two parsers.
+    /// Two different parsers read the keys of the configuration and those of TLS.
     #[test]
     fn keys_of_the_configuration_are_those_that_tls_sees() {
         for consenter in group().consenters() {
@@ -302,7 +299,7 @@ mod tests {
         ordering_group_after(&config(), 0, &toml::from_str(settings).unwrap()).unwrap()
     }
 
-    /// Groups that were founded before there were settings go on.
+    /// Groups that predate settings keep their ids.
     #[test]
     fn plain_settings_do_not_change_the_id_and_every_other_setting_does() {
         let plain = under("window = 1");

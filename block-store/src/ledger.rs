@@ -1,12 +1,14 @@
 //! The chain of one channel on disk, with the signatures that certify its blocks.
 //!
-//! Append-only. A block enters only with the next number and the header hash of the block before it; the same block
-//! again changes nothing, another block under a number that is taken is a fork and refused (contract §8).
-//! Certificates (the content of metadata slot 0) may come later and in any order, but clients see only the certified
-//! prefix. Whoever hosts the ledger appends; a collector certifies; streams read. Reading never waits for a sync.
+//! The ledger is append-only. A new block must have the next number and name the header hash of the block before it.
+//! Appending a stored block again changes nothing; another block under a used number is a fork and is refused
+//! (docs/fabric-contract.md#ledger).
 //!
-//! A node that took over the state of others [expects](Ledger::expect) blocks that it never cut. Until they have been
-//! fetched, the blocks that it cuts itself wait, see `backlog`.
+//! Certificates (the content of metadata slot 0) may come later and in any order, but clients see only the certified
+//! prefix. The ledger's host appends, a collector certifies, and streams read. Reading never waits for a sync.
+//!
+//! After a state transfer a node [expects](Ledger::expect) blocks that it never cut. Until they are fetched, the blocks
+//! that it cuts wait in the `backlog`.
 
 mod backlog;
 mod block;
@@ -55,12 +57,12 @@ use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGM
 #[derive(Debug)]
 pub struct Ledger {
     state: Mutex<State>,
-    /// Held during a sync: of two at once only one would hear that it failed.
+    /// Held during a sync: of two concurrent syncs only one would see a failure.
     syncing: Mutex<()>,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
-    /// What the first damage is that somebody met while reading.
+    /// The first damage that a read has found.
     damage: OnceLock<String>,
 }
 
@@ -71,7 +73,7 @@ struct State {
     backlog: Option<Backlog>,
 }
 
-/// How far a ledger has come; numbers of blocks, so the newest block is one less.
+/// The heights of a ledger. They count blocks, so the newest block's number is one less.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
     /// Blocks that are stored.
@@ -83,13 +85,13 @@ pub struct Heights {
 /// The newest block of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
-    /// Its number.
+    /// The block's number in the chain.
     pub number: u64,
     /// Its header hash, which the next block must name as its previous hash.
     pub header_hash: [u8; 32],
 }
 
-/// What may be chosen about a ledger.
+/// The sizes of a ledger's cache and segments.
 #[derive(Clone, Copy, Debug)]
 pub struct LedgerOptions {
     /// Bytes of encoded blocks kept in memory.
@@ -115,7 +117,7 @@ impl Ledger {
         Self::open_on(Arc::new(open_dir(dir)?), dir, options)
     }
 
-    /// The same on any disk, which nobody else uses; `dir` says in errors where it is.
+    /// Opens the ledger on a disk that nothing else uses. Errors name `dir` as its location.
     pub fn open_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         let (files, index) = recovery::recover(disk, dir, options.segment_bytes.min(LEDGER_SEGMENT_BYTES))?;
         let heights = Heights { height: index.height(), certified: index.certified() };
@@ -147,13 +149,13 @@ impl Ledger {
         self.state().index.tip()
     }
 
-    /// Follows both heights.
+    /// Subscribes to changes of both heights.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Heights> {
         self.heights.subscribe()
     }
 
-    /// Follows the certified height alone: streams need not wake for a block they may not see.
+    /// Subscribes to the certified height only, so that streams do not wake for uncertified blocks.
     #[must_use]
     pub fn watch_certified(&self) -> watch::Receiver<u64> {
         self.certified.subscribe()
@@ -162,8 +164,8 @@ impl Ledger {
     /// Stores an encoded block as number `number`. Durable after the next [`Ledger::sync`].
     ///
     /// A block whose metadata does not parse is refused: it could never be certified. One that is stored already is
-    /// accepted again if its header is the same. While blocks before it are missing, a block waits for them in memory, or
-    /// is let go to be fetched like them. Writes to a file: not for a task that must not block.
+    /// accepted again if its header is the same. While blocks before it are missing, a block waits for them in memory,
+    /// or is dropped and fetched like them. This call blocks on a file write.
     pub fn append(&self, number: u64, encoded: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         check_size(number, encoded.len())?;
@@ -186,9 +188,8 @@ impl Ledger {
         stored
     }
 
-    /// Stores what makes block `number` a certified one: the content of its metadata slot 0, an encoded
-    /// `common.Metadata` whose signatures the caller has verified. The first certificate of a block stays; block 0
-    /// never takes one.
+    /// Stores the certificate of block `number`: the content of its metadata slot 0, an encoded `common.Metadata` whose
+    /// signatures the caller has verified. The first certificate of a block stays; block 0 takes none.
     pub fn certify(&self, number: u64, slot0: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         let mut state = self.state();
@@ -223,8 +224,8 @@ impl Ledger {
         self.state().files.end_sync(&step, result)
     }
 
-    /// Keeps where the records of a segment are that has become full: one at a time, for whoever syncs has more to do. Without that the
-    /// next start reads it.
+    /// Writes the summary of a full segment, so that the next start need not read it. One for each call, because the
+    /// syncing thread has other work.
     fn write_summary(&self) {
         let Some((disk, segment)) = self.state().files.take_full() else { return };
         let stored = Summary::of(&*disk, segment).and_then(|summary| match summary {
@@ -253,7 +254,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Tells the watchers. Called under the lock, so that they never see a height fall.
+    /// Notifies the watchers. Called under the lock, so that they never see a height fall.
     fn publish(&self, index: &Index) {
         let heights = Heights { height: index.height(), certified: index.certified() };
         self.heights.send_replace(heights);

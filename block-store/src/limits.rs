@@ -1,20 +1,21 @@
 //! The bounds of ledgers.
 
-/// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them. Beyond, blocks leave in pieces that are
-/// fetched one by one.
+/// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them.
+/// Beyond, blocks are read and sent piece by piece.
 pub(crate) const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Encoded blocks kept in memory for each channel.
 pub(crate) const LEDGER_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Blocks that all ledgers of the process keep in memory. With many channels each has its part of this, and together they may come to
-/// twice as much.
+/// Blocks that all ledgers of the process keep in memory. With many channels each has its part of this, and together
+/// they may come to twice as much.
 pub(crate) const LEDGERS_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// Size at which a ledger begins a new segment file. A single record may be larger.
 pub(crate) const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with room for the record's own fields.
+/// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with room for the record's own
+/// fields.
 pub const LEDGER_RECORD_BYTES_MAX: usize = 100 * 1024 * 1024 + 64 * 1024;
 
 /// Bytes of encoded blocks that wait in memory because blocks before them are missing, and how many blocks.

@@ -1,8 +1,9 @@
-//! Blocks that a node of this process has signed before their decision (WHEAT, thesis 5.3.2): for frontends that wait for
-//! them, and for the one in this process, which has its bodies from here.
+//! Blocks that a node of this process has signed before their decision (WHEAT, thesis 5.3.2).
 //!
-//! They are forgotten as soon as their number is decided. A ledger holds only what is decided, or final without that: signed
-//! by a quorum in one regency.
+//! They are pushed to waiting frontends. The embedded frontend takes their bodies from here.
+//!
+//! A block is dropped as soon as its number is decided. A ledger holds only blocks that are decided, or final because a
+//! quorum signed them in one regency.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,18 +13,18 @@ use fabric_proto::common::{BlockHeader, MetadataSignature};
 use mod_smart::Regency;
 use tokio::sync::watch;
 
-/// A block with our signature that a quorum has written.
+/// A block that a quorum has written, with this node's signature.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TentativeBlock {
     /// The regency in which the quorum wrote.
     pub regency: Regency,
-    /// Its header.
+    /// The header that the signature covers.
     pub header: BlockHeader,
     /// The hash of the header.
     pub header_hash: [u8; 32],
     /// What the signature covers beside the header.
     pub metadata_value: Bytes,
-    /// Our signature.
+    /// This node's block signature.
     pub signature: MetadataSignature,
     /// The encoded `common.BlockData`.
     pub data: Bytes,
@@ -37,7 +38,7 @@ pub struct TentativeBlocks {
 }
 
 impl TentativeBlocks {
-    /// Keeps a block until its number is decided. What is more than may wait is left out: its decision follows.
+    /// Keeps a block until its number is decided. A block beyond the bounds is left out; its decision follows anyway.
     pub fn put(&self, block: TentativeBlock) {
         let mut blocks = self.lock();
         let bytes: usize = blocks.values().map(|block| block.data.len()).sum();
@@ -49,13 +50,13 @@ impl TentativeBlocks {
         }
     }
 
-    /// Those with this number and later ones.
+    /// The blocks from this number on.
     #[must_use]
     pub fn from(&self, number: u64) -> Vec<Arc<TentativeBlock>> {
         self.lock().range(number..).map(|(_, block)| Arc::clone(block)).collect()
     }
 
-    /// Our signature over exactly this, if it was made.
+    /// This node's signature over exactly this header and value, if it made one.
     #[must_use]
     pub fn signature(&self, number: u64, header_hash: &[u8; 32], value: &Bytes) -> Option<MetadataSignature> {
         let blocks = self.lock();
@@ -63,18 +64,18 @@ impl TentativeBlocks {
         (block.header_hash == *header_hash && block.metadata_value == *value).then(|| block.signature.clone())
     }
 
-    /// Every block up to this number is decided.
+    /// Drops the blocks up to this number, which are decided.
     pub fn decided(&self, number: u64) {
         let mut blocks = self.lock();
         *blocks = blocks.split_off(&number.saturating_add(1));
     }
 
-    /// What was written need not be decided.
+    /// Drops all blocks, because they may be decided differently.
     pub fn retract(&self) {
         self.lock().clear();
     }
 
-    /// Says when there is another block.
+    /// Notifies of every new block.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
@@ -88,7 +89,7 @@ impl TentativeBlocks {
 /// Blocks that may wait for their decision, in a channel.
 const BLOCKS_MAX: usize = 1024;
 
-/// Bytes of them.
+/// Their total size.
 const BYTES_MAX: usize = 64 << 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Block files that Fabric would write, and ones that it would not.
+//! Valid and malformed block files of Fabric.
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! What a group of certain weights may do on a channel of a certain BlockValidation policy, and what its operators should know.
+//! Checks a channel's BlockValidation policy against the quorums of its group.
 
 use fabric_channel::{ChannelConfig, PolicyFitError, name_consenters, policy_fit};
 use mod_smart::{View, Voters};
@@ -9,22 +9,23 @@ use crate::group::OrderingGroup;
 /// Why blocks of a channel may not be signed before they are decided.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WhyNot {
-    /// The operators do not want it.
+    /// The group's settings do not enable tentative blocks.
     #[error("the settings of the group do not say so")]
     NotSet,
-    /// It is not this group that orders under this configuration.
+    /// Another group orders under this configuration.
     #[error("the configuration names other consenters")]
     OtherConsenters,
-    /// Peers would believe a block that is then decided differently.
+    /// These consenters are no quorum but satisfy the policy: peers could accept a block that is then decided
+    /// differently.
     #[error("the signatures of {} satisfy the policy BlockValidation, and they are no quorum of the group", name_consenters(.0))]
     Lighter(Vec<u32>),
-    /// It cannot be told whom peers would believe.
+    /// The sets of signers that satisfy the policy cannot be determined.
     #[error("it cannot be told who satisfies the policy BlockValidation: {0}")]
     Unknown(#[from] PolicyFitError),
 }
 
-/// Does nobody but a quorum make peers believe a block of a channel with this configuration? Looks at every set of its
-/// consenters, which are the members of the view: to be asked at start and at each configuration, not for each block.
+/// Checks that only quorums satisfy the channel's BlockValidation policy. It tries every set of the consenters, which
+/// are the members of the view. Call it at start and for each configuration, not for each block.
 ///
 /// # Errors
 /// [`WhyNot`].
@@ -56,8 +57,8 @@ impl OrderingGroup {
         only_quorums_are_believed(self.view(), config)
     }
 
-    /// What operators should know of the policy of a channel beside the settings of the group; nothing where these are those
-    /// that Fabric's own policies are made for.
+    /// Warnings for operators about a policy that does not fit the group's settings. Empty under the settings that
+    /// Fabric's own policies assume.
     #[must_use]
     pub fn remarks_on_policy(&self, config: &ChannelConfig) -> Vec<String> {
         let settings = self.settings();
@@ -129,7 +130,7 @@ mod tests {
     fn a_quorum_that_peers_do_not_believe_is_remarked_on() {
         let bft = config(BFT);
         assert_eq!(group(&bft, "window = 4").remarks_on_policy(&bft), Vec::<String>::new());
-        // The heavy one and one more decide where nobody lies; peers want three signatures.
+        // With crash faults only, the heavy replica and one more decide; peers require three signatures.
         let weighted = group(&bft, "fault_model = \"crash\"\ndelta = 1\nheavy = [2]");
         let [remark] = &weighted.remarks_on_policy(&bft)[..] else { panic!() };
         assert!(remark.starts_with("consenters 1 and 2 are a quorum of the group and do not satisfy"), "{remark}");

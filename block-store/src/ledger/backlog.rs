@@ -1,8 +1,8 @@
 //! Blocks that a node has cut and cannot store yet, because blocks before them are missing here.
 //!
-//! A node that took over the state of others goes on from a tip that its ledger has not reached. What it cuts from then on
-//! waits here, bounded: when too much waits, the oldest is let go and the tip moves up, for the other nodes hold that
-//! block as well and it can be fetched like those before it.
+//! After a state transfer a node continues from a tip that its ledger has not reached. The blocks that it cuts wait
+//! here. When the bound is exceeded, the oldest is dropped and the tip moves up: other nodes hold that block too, so it
+//! can be fetched like those before it.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use super::cache::MEMORY;
 use super::{LedgerError, Tip};
 use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 
-/// What waits behind the missing blocks.
+/// The blocks that wait behind the missing ones.
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// The last block that has to be fetched.
@@ -39,19 +39,19 @@ impl Backlog {
         self.tip
     }
 
-    /// The newest block that is known of.
+    /// The newest known block.
     pub fn newest(&self) -> Tip {
         self.waiting.back().map_or(self.tip, |waiting| waiting.tip)
     }
 
-    /// Is this block one of those that are known of? Older ones than the tip are not remembered.
+    /// False if another block is known under this number. Blocks below the tip are not remembered.
     pub fn agrees_with(&self, tip: Tip) -> bool {
         let mut known = std::iter::once(self.tip).chain(self.waiting.iter().map(|waiting| waiting.tip));
         known.find(|known| known.number == tip.number).is_none_or(|known| known == tip)
     }
 
-    /// Takes the block after the newest one. One of those that have to be fetched was on its way when they came to be
-    /// missing; it is fetched like the others.
+    /// Takes the block after the newest one. A block in the missing range is ignored: it was in flight when the range
+    /// became missing, and is fetched with the others.
     pub fn push(&mut self, block: &StoredBlock, encoded: Bytes, height: u64) -> Result<(), LedgerError> {
         let (number, newest) = (block.number, self.newest());
         let tip = Tip { number, header_hash: block.header.hash() };

@@ -1,8 +1,9 @@
-//! A block as the ledger hands it out: decoded headers beside the bytes, and every form in which it is sent.
+//! A stored block in the forms in which it is read or sent.
 //!
 //! The data of a block is never re-encoded. An encoded block is `header ++ data ++ metadata`, each field at most once
-//! and in this order, as every Fabric tool and our own nodes write it; certifying replaces the metadata behind a
-//! prefix that stays byte for byte what it was (contract §3.2: metadata is not part of the header hash).
+//! and in this order, as every Fabric tool and our own nodes write it; certifying replaces the metadata behind a prefix
+//! that stays byte for byte what it was (the header hash does not cover metadata,
+//! docs/fabric-contract.md#block-metadata).
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use super::response::block_message;
 use super::weight::Weight;
 
-/// A block of a ledger. Nothing of it is copied before somebody wants it in one piece; then every stream shares that.
+/// A block of a ledger. It is copied only when a caller first needs it in one piece; all streams share that copy.
 #[derive(Debug)]
 pub struct StoredBlock {
     /// Its number, as in the header.
@@ -74,7 +75,7 @@ impl StoredBlock {
         let header = BlockHeader::decode(front.slice(parts.header.clone()))?;
         let data = BlockData::decode(front.slice(parts.data.clone()))?;
         Ok(Arc::new(Self {
-            // With its message, once somebody has wanted that.
+            // Includes the message that may be built later.
             weight: Weight::new(2 * (front.len() + back.len())),
             number: header.number,
             certified: certified || header.number == 0,
@@ -109,7 +110,7 @@ impl StoredBlock {
         }))
     }
 
-    /// What it takes in memory.
+    /// Its size in memory.
     pub(super) const fn weight(&self) -> usize {
         self.weight.bytes()
     }
@@ -145,14 +146,14 @@ impl StoredBlock {
         self.back.slice(self.parts.metadata.clone())
     }
 
-    /// The encoded `BlockMetadata` that the block was appended with, whatever has certified it since: where a node
-    /// stores its blocks this has the node's own signature.
+    /// The encoded `BlockMetadata` that the block was appended with, regardless of a later certificate. In a node's
+    /// ledger it holds the node's own signature.
     #[must_use]
     pub fn appended_metadata(&self) -> Bytes {
         self.appended.clone()
     }
 
-    /// The encoded block without its data: header and metadata (contract §1.4, HEADER_WITH_SIG).
+    /// The encoded block without its data: header and metadata (HEADER_WITH_SIG in docs/fabric-contract.md#deliver).
     #[must_use]
     pub fn header_only(&self) -> Bytes {
         let message = self.header_message();
@@ -180,7 +181,7 @@ pub enum MalformedBlock {
     /// The fields header, data, metadata do not follow each other, each once; metadata may be absent.
     #[error("the fields of the block are not header, data, metadata in this order")]
     Fields,
-    /// One of them does not parse.
+    /// A field does not parse.
     #[error("block does not parse: {0}")]
     Decode(#[from] prost::DecodeError),
     /// The metadata does not parse: no peer would take the block, and no certificate could enter it.
@@ -188,7 +189,7 @@ pub enum MalformedBlock {
     Metadata(#[source] prost::DecodeError),
 }
 
-/// Header and hash of an encoded block, without a look at its data.
+/// The header of an encoded block; the data is not parsed.
 pub(super) fn decode_header(encoded: &Bytes) -> Result<BlockHeader, MalformedBlock> {
     let parts = Parts::find(encoded)?;
     Ok(BlockHeader::decode(encoded.slice(parts.header))?)
@@ -207,7 +208,7 @@ struct Parts {
     data: Range<usize>,
     /// Where the front ends and the back begins.
     data_field_end: usize,
-    /// In the back.
+    /// Relative to `back`.
     metadata: Range<usize>,
 }
 
@@ -239,7 +240,7 @@ fn content(encoded: &[u8], start: usize, key: u8) -> Result<Range<usize>, Malfor
     Ok(begin..begin + len)
 }
 
-/// The whole metadata field with another slot 0. Slots that are missing are added empty: peers want all five.
+/// The whole metadata field with another slot 0. Slots that are missing are added empty: peers require all five.
 fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBlock> {
     Metadata::decode(slot0.clone())?;
     let mut slots = BlockMetadata::decode(metadata).map_err(MalformedBlock::Metadata)?.metadata;

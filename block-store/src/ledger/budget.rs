@@ -1,4 +1,6 @@
-//! What all ledgers of this process take together, of memory and of open files. A node may have a thousand channels, and most of them are idle.
+//! Budgets of memory or open files that all ledgers of a process share.
+//!
+//! A node may have a thousand channels, most of them idle.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -47,8 +49,8 @@ impl Share {
         self.budget.used.fetch_sub(amount, Ordering::Relaxed);
     }
 
-    /// Has this holder to give something back? Only when all together have too much, and down to an equal part: together they never keep
-    /// more than twice the total.
+    /// True if this holder must give something back: the budget is exceeded and it has more than an equal part. So all
+    /// holders together never keep more than twice the total.
     pub fn is_too_much(&self) -> bool {
         let Budget { total, used, holders } = self.budget;
         used.load(Ordering::Relaxed) > *total && self.own > total / holders.load(Ordering::Relaxed).max(1)

@@ -1,7 +1,7 @@
-//! The newest blocks in memory, and blocks that streams hold anyway.
+//! The in-memory cache of a ledger's newest blocks.
 //!
-//! Bounded in bytes, for each ledger and for all together; the lowest numbers leave first. A block that left is still found as long as some stream holds it,
-//! so that many readers of one old block share it.
+//! It is bounded in bytes, for each ledger and for all together; the lowest numbers are evicted first. An evicted block
+//! is still found while a stream holds it, so that readers of one old block share it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,7 +13,7 @@ use crate::limits::LEDGERS_BYTES_MAX;
 #[derive(Debug)]
 pub(super) struct Cache {
     newest: BTreeMap<u64, Arc<StoredBlock>>,
-    /// What `newest` weighs.
+    /// The size of `newest`.
     bytes: Share,
     bytes_max: usize,
     held: BTreeMap<u64, Weak<StoredBlock>>,
@@ -36,7 +36,7 @@ impl Cache {
         newest.or_else(|| self.held.get(&number)?.upgrade())
     }
 
-    /// Takes a block in the place of any older form of it.
+    /// Inserts a block, replacing any older form of it.
     pub fn insert(&mut self, block: &Arc<StoredBlock>) {
         self.hold(block);
         self.bytes.add(block.weight());
@@ -50,7 +50,7 @@ impl Cache {
         }
     }
 
-    /// Notes the block without keeping it alive. Dead notes are swept whenever their number has doubled.
+    /// Keeps a weak reference to the block. Dead references are swept whenever the map has doubled.
     fn hold(&mut self, block: &Arc<StoredBlock>) {
         self.held.insert(block.number, Arc::downgrade(block));
         if self.held.len() < self.held_checked_at {
@@ -61,9 +61,9 @@ impl Cache {
     }
 }
 
-/// What blocks take in memory, of all ledgers.
+/// The memory for blocks of all ledgers.
 pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
-/// Notes that are never worth a sweep.
+/// Fewer weak references are not worth a sweep.
 const HELD_MIN: usize = 1024;
 
 #[cfg(test)]

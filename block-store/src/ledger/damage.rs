@@ -1,7 +1,7 @@
-//! A ledger with a damaged record goes on with what comes before it.
+//! Opens a damaged ledger with the blocks before the damage.
 //!
-//! The damaged segment and those behind it get names that begin with `damaged-` and stay in the folder, for whoever wants to know what
-//! happened. A crash on the way leaves a file `.front` that the next start puts in its place.
+//! The damaged segment and all later ones are renamed with the prefix `damaged-` and stay in the folder for diagnosis.
+//! A crash during this leaves a `.front` file, which the next start puts in place.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use super::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
 pub struct Damage {
     /// The first damage that was met.
     pub found: LedgerError,
-    /// What the names of the files begin with that were set aside.
+    /// The name prefix of the files that were set aside.
     pub set_aside: String,
 }
 
 impl Ledger {
-    /// Opens the ledger in `dir` with the usual options. If it is damaged, the blocks before the damage stay and the rest is set aside:
-    /// it has to come from elsewhere.
+    /// Opens the ledger in `dir` with the usual options. If it is damaged, the blocks before the damage stay and the
+    /// rest is set aside: the caller must fetch it from elsewhere.
     pub fn open_front(dir: &Path) -> Result<(Self, Option<Damage>), LedgerError> {
         Self::open_front_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())
     }
@@ -49,14 +49,14 @@ impl Ledger {
     }
 }
 
-/// Leaves nothing in the ledger from this offset of this segment on.
+/// Sets aside everything from this offset of this segment on.
 fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> Result<(), DiskError> {
     let name = segment::segment_name(segment);
     let mut behind: Vec<String> = disk.list()?;
     behind.retain(|name| segment::segment_number(name).is_some_and(|number| number >= segment));
     behind.sort_unstable();
     let front = if offset > HEAD_BYTES as u64 { Some(copy_front(disk, &name, offset)?) } else { None };
-    // From the last one on: a ledger without one in the middle would count as damaged there.
+    // Last segment first: a gap in the middle would count as damage there.
     for name in behind.iter().rev() {
         disk.rename(name, &format!("{prefix}{name}"))?;
     }
@@ -67,7 +67,7 @@ fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> R
     disk.sync_names()
 }
 
-/// Ends what a crash interrupted: the front of a damaged segment takes its place if that is empty, and is of no use if not.
+/// Completes what a crash interrupted: a `.front` file replaces its segment if that is gone, and is removed otherwise.
 pub(super) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
     let names = disk.list()?;
     for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
@@ -81,7 +81,7 @@ pub(super) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// The bytes before this offset in a file of their own: those behind it may not even be readable.
+/// Copies the bytes before `offset` to a new file. The later bytes may be unreadable.
 fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskError> {
     let front = format!("{name}{FRONT}");
     disk.remove(&front)?;
@@ -98,7 +98,7 @@ fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskEr
     Ok(front)
 }
 
-/// What no name begins with yet.
+/// A prefix that no file name has yet.
 fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
     let names = disk.list()?;
     let mut prefixes = (0_u64..).map(|number| format!("damaged-{number}-"));

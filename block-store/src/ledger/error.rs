@@ -13,37 +13,37 @@ pub enum LedgerError {
     /// A file or directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     Io {
-        /// Which one.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Another process, or another part of this one, has the ledger open.
     #[error("{}: the ledger is in use", dir.display())]
     InUse {
-        /// Its directory.
+        /// The ledger's directory.
         dir: PathBuf,
     },
-    /// An earlier sync failed, so nobody knows what is on the disk.
+    /// An earlier sync failed, so the content of the disk is unknown.
     #[error("{}: a sync failed earlier, the ledger must be opened again", dir.display())]
     SyncFailed {
-        /// Its directory.
+        /// The ledger's directory.
         dir: PathBuf,
     },
     /// A segment was written by another version of this program.
     #[error("{}: format version {found}, this program knows version {known}", file.display())]
     Version {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// What it says.
+        /// The version in the file.
         found: u32,
-        /// What is known here.
+        /// The version that this program reads.
         known: u32,
     },
-    /// Bytes that had been durable are not what they were.
+    /// Bytes that were durable have changed.
     #[error("{} is damaged at offset {offset}: {what}", file.display())]
     Damaged {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
         /// Where the bad record begins.
         offset: u64,
@@ -61,11 +61,11 @@ pub enum LedgerError {
     /// The block would make a message that no client takes.
     #[error("block {number} has {bytes} bytes, {bytes_max} are possible")]
     TooLarge {
-        /// Its number.
+        /// The number of the refused block.
         number: u64,
-        /// Its size.
+        /// Its encoded size in bytes.
         bytes: usize,
-        /// The bound.
+        /// The greatest size of a record.
         bytes_max: usize,
     },
     /// The number in the header, or the number of the next block, is another one.
@@ -81,25 +81,25 @@ pub enum LedgerError {
     /// The block does not follow the newest one.
     #[error("block {number} names another previous block than the one stored here")]
     WrongPrevious {
-        /// Its number.
+        /// The number of the refused block.
         number: u64,
     },
     /// Another block has this number.
     #[error("block {number} is stored already with another header: the chain would fork")]
     Fork {
-        /// Its number.
+        /// The number of the refused block.
         number: u64,
     },
-    /// The blocks that were fetched do not lead to the one that must follow from them.
+    /// The fetched blocks do not lead to the expected tip.
     #[error("block {number} is not the one that the state of this node follows from")]
     WrongTip {
-        /// Its number.
+        /// The number of the refused block.
         number: u64,
     },
     /// A certificate for a block that is not here.
     #[error("block {number} cannot be certified, the height is {height}")]
     NotStored {
-        /// Its number.
+        /// The number of the refused block.
         number: u64,
         /// Blocks that are stored.
         height: u64,
@@ -113,13 +113,13 @@ impl From<DiskError> for LedgerError {
 }
 
 impl LedgerError {
-    /// Met while a stored block was read: are its bytes not there any more as they were written? Reading again does not help;
-    /// the block has to come from elsewhere.
+    /// For an error in reading a stored block: true if its bytes are lost or changed. Reading again does not help; the
+    /// block must be fetched from elsewhere.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Damaged { .. } | Self::Malformed { .. } => true,
-            // A file that was cut short or taken away, and a disk that cannot give what it holds.
+            // A truncated or removed file, or a disk that fails to read.
             Self::Io { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
                     || source.raw_os_error() == Some(EIO)

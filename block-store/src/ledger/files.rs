@@ -1,7 +1,7 @@
 //! The segment files of one ledger as one growing sequence of records.
 //!
 //! Records are written at positions, so a write that failed half-way is overwritten by the next one. After a failed
-//! sync nobody knows what is on the disk: everything that follows is refused until the ledger is opened again.
+//! sync the content of the disk is unknown: everything that follows is refused until the ledger is opened again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,13 +20,13 @@ use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
 #[derive(Debug)]
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
-    /// Where that is, for errors.
+    /// The disk's location, for errors.
     dir: PathBuf,
     segment_bytes: u64,
     head: Head,
     tail: Arc<dyn DiskFile>,
-    /// The same file, opened for those who sync without the lock: the system tells each opening of an error once, and one that
-    /// these hear of must not be kept from whoever leaves the segment.
+    /// The tail, opened again for syncs outside the lock. The system reports an error once to each open file, and such
+    /// a sync must not hide it from the sync that closes the segment.
     tail_for_sync: Arc<dyn DiskFile>,
     tail_len: u64,
     /// Length of the tail when it was last made durable.
@@ -36,7 +36,7 @@ pub(super) struct Files {
     /// Segments that became full since the ledger was opened, and have no summary yet.
     full: Vec<u32>,
     open: BTreeMap<u32, Arc<dyn DiskFile>>,
-    /// How many those are.
+    /// Counts `open` against the budget of all ledgers.
     opened: Share,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Tail {
 }
 
 impl Files {
-    /// Goes on after the last segment.
+    /// Continues in the last segment.
     pub fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64, tail: Tail) -> Result<Self, DiskError> {
         let Tail { head, file, len } = tail;
         Ok(Self {
@@ -112,7 +112,7 @@ impl Files {
         }))
     }
 
-    /// Notes how a sync went, and writes the statement that the recovery relies on.
+    /// Records the result of a sync, and writes the `Synced` record that recovery relies on.
     pub fn end_sync(&mut self, step: &SyncStep, result: Result<(), DiskError>) -> Result<(), LedgerError> {
         self.note_failure(result)?;
         // A segment that was left meanwhile was synced then.
@@ -120,14 +120,15 @@ impl Files {
             return Ok(());
         }
         self.synced_len = step.len;
-        // A full segment is synced when it is left, and no tail of it is ever forgiven: it needs no statement.
+        // A full segment is synced when it is left, and recovery accepts no torn tail in it. It needs no `Synced`
+        // record.
         if self.tail_len >= self.segment_bytes {
             return Ok(());
         }
         let had_appends = self.tail_len > step.len;
         self.append(Kind::Synced, step.len, &self.head.salt.clone())?;
         if !had_appends {
-            // The statement itself need not be durable: it alone does not make the ledger dirty.
+            // The `Synced` record need not be durable: it alone does not make the ledger dirty.
             self.synced_len = self.tail_len;
         }
         Ok(())
@@ -138,7 +139,7 @@ impl Files {
         Some((Arc::clone(&self.disk), self.full.pop()?))
     }
 
-    /// Has the next start read the segments of these records again.
+    /// Makes the next start read the segments of these records again.
     pub fn forget_summaries(&self, places: impl Iterator<Item = Position>) {
         for place in places {
             if let Err(error) = summary::forget(&*self.disk, place.segment) {
@@ -167,7 +168,7 @@ impl Files {
         let dir = || self.dir.clone();
         match self.failure {
             None => Ok(()),
-            // Whoever hears of it first has to know that room is what is missing.
+            // The first caller that sees the failure must learn that the disk is full.
             Some(kind @ io::ErrorKind::StorageFull) => Err(LedgerError::Io { path: dir(), source: kind.into() }),
             Some(_) => Err(LedgerError::SyncFailed { dir: dir() }),
         }

@@ -1,9 +1,9 @@
-//! Where every block and its certificate are, and up to where the chain is certified without a gap.
+//! The in-memory index from block numbers to record positions.
 
 use super::Tip;
 use super::segment::Position;
 
-/// The places of one block.
+/// The positions of one block's records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     pub block: Position,
@@ -20,8 +20,8 @@ pub(super) struct Index {
     tip: Option<Tip>,
 }
 
-/// A place for each number that has one. Grows by pages, which stay where they are: a list of a million would be copied now and then, and
-/// leave holes in the heap as large as itself.
+/// Positions by block number. Grows by pages that never move: one list of a million entries would be reallocated now
+/// and then, and leave holes of its size in the heap.
 #[derive(Debug, Default)]
 struct Places(Vec<Option<Box<[Position; PAGE]>>>);
 
@@ -79,7 +79,7 @@ impl Index {
         self.advance();
     }
 
-    /// What the last block is.
+    /// Sets the newest block.
     pub fn set_tip(&mut self, tip: Tip) {
         debug_assert_eq!(tip.number + 1, self.height(), "the newest one");
         self.tip = Some(tip);

@@ -1,4 +1,4 @@
-//! Blocks that a ledger lacks although its node goes on after them, and the headers by which others fetch theirs.
+//! The ledger's part in fetching missing blocks.
 
 use fabric_proto::common::BlockHeader;
 
@@ -9,13 +9,13 @@ use super::{Ledger, LedgerError, State, Tip, files};
 /// Blocks that a ledger lacks although the ones after them are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// The first of them.
+    /// The number of the first missing block.
     pub from: u64,
-    /// The last of them.
+    /// The last missing block.
     pub tip: Tip,
 }
 
-/// What a header says beside its number.
+/// The two hashes of a block header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The hash of the header before it.
@@ -25,8 +25,8 @@ pub struct Link {
 }
 
 impl Ledger {
-    /// Says that the chain goes on after this block, because the state of this node does. Says in turn whether blocks up
-    /// to it are missing here; [`Ledger::missing`] tells which, until they have been appended.
+    /// Declares that the node's state continues the chain after this block. Returns whether blocks up to it are missing
+    /// here; [`Ledger::missing`] names them until they are appended.
     ///
     /// # Errors
     /// [`LedgerError::Fork`] if another block has its number here.
@@ -57,9 +57,9 @@ impl Ledger {
         Some(Missing { from: state.index.height(), tip })
     }
 
-    /// What the headers of blocks say, from block `last` downwards: at most so many, down to block 1 at the lowest. Empty
-    /// if block `last` is not here. Reads a few bytes for each, without their checksum: whoever links headers by their
-    /// hashes notices any change.
+    /// Up to `count` headers from block `last` downwards, not below block 1. Empty if block `last` is not stored. Reads
+    /// a few bytes of each block without verifying the checksum: the receiver notices any change when it chains the
+    /// hashes.
     pub fn links(&self, last: u64, count: usize) -> Result<Vec<Link>, LedgerError> {
         let lowest = last.saturating_sub(count as u64) + 1;
         let mut links = Vec::new();
@@ -84,7 +84,7 @@ impl Ledger {
         Ok(link_of(&header))
     }
 
-    /// Stores what waited, once nothing before it is missing.
+    /// Stores the backlog, once no block before it is missing.
     pub(super) fn store_backlog(&self, state: &mut State) -> Result<(), LedgerError> {
         loop {
             let height = state.index.height();

@@ -1,4 +1,7 @@
-//! A block that leaves in pieces: each is fetched when the one before it is written, so a client that takes hours holds one piece and not the block.
+//! Sends a block in pieces.
+//!
+//! Each piece is read when the one before it is written, so a client that takes hours holds one piece in memory, not
+//! the block.
 
 use std::sync::Arc;
 
@@ -8,7 +11,7 @@ use super::block::StoredBlock;
 use super::response::message_head;
 use super::{Ledger, LedgerError, files};
 
-/// What is left of the message of one block.
+/// The unsent rest of one block's message.
 #[derive(Debug)]
 pub struct BlockPieces {
     ledger: Arc<Ledger>,
@@ -21,7 +24,7 @@ pub struct BlockPieces {
 }
 
 impl BlockPieces {
-    /// All of the message of a block of this ledger.
+    /// Starts at the beginning of the message of a block in this ledger.
     #[must_use]
     pub fn of(ledger: Arc<Ledger>, block: &StoredBlock) -> Self {
         let (front, back) = block.fields();
@@ -29,7 +32,7 @@ impl BlockPieces {
         Self { ledger, number: block.number, given: None, front_len: front.len(), ends }
     }
 
-    /// The next piece; `None` behind the last. May read a file.
+    /// The next piece; `None` after the last. May read a file.
     ///
     /// # Errors
     /// The ledger cannot be read.
@@ -48,7 +51,7 @@ impl BlockPieces {
 }
 
 impl Ledger {
-    /// So many bytes of the fields header and data of a block, which was read whole before.
+    /// Reads `len` bytes of the fields header and data of a block that was read whole before.
     fn read_front(&self, number: u64, start: usize, len: usize) -> Result<Bytes, LedgerError> {
         if let Some(block) = self.cached(number) {
             return Ok(Bytes::copy_from_slice(&block.fields().0[start..start + len]));
@@ -62,7 +65,7 @@ impl Ledger {
     }
 }
 
-/// A piece; blocks that have no more are never taken apart.
+/// The size of a piece. Blocks up to this size are never split.
 pub const PIECE_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reading blocks back, and what is remembered of those that could not be read.
+//! Reads blocks from the cache or the segment files.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Ledger {
         }
     }
 
-    /// The first damage that was met while blocks were read since the ledger was opened: which block, and where it lies.
+    /// The first damage that a read has found since the ledger was opened, with its block and position.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.get().map(String::as_str)
@@ -51,7 +51,7 @@ impl Ledger {
             None => None,
         };
         let block = assemble(number, &encoded, slot0)?;
-        // A block that may be certified at this moment must not hide its better form.
+        // An uncertified block is not cached: it could replace the form that is being certified right now.
         if !block.certified {
             return Ok(Some(block));
         }
@@ -60,7 +60,7 @@ impl Ledger {
         Ok(Some(block))
     }
 
-    /// Judges a block whose number is taken.
+    /// Accepts a block under a used number only if its header is the stored one.
     pub(super) fn accept_again(&self, block: &StoredBlock) -> Result<(), LedgerError> {
         match self.read(block.number)? {
             Some(stored) if stored.header == block.header => Ok(()),

@@ -1,9 +1,9 @@
-//! Opening a ledger: every segment that has no summary yet is read once from front to back, and the index is built from both.
+//! Builds the index when a ledger is opened, from the summaries and the segments that have none.
 //!
 //! A torn tail of the last segment is cut off and reported. Anything else that is wrong stops the opening with the name
-//! of the file and the offset: to go on would mean to forget blocks that were durable (contract §8).
+//! of the file and the offset: continuing would lose blocks that were durable (docs/fabric-contract.md#ledger).
 //!
-//! What no sync is known to have covered is written once more before anybody relies on it, see [`write_again`].
+//! Bytes that no sync is known to have covered are written again before they count, see [`write_again`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::segment::{self, BadRecord, FORMAT_VERSION, HEAD_BYTES, Head, HeadErro
 use super::summary::{self, Summary};
 use super::{LedgerError, Tip, damage};
 
-/// Reads the ledger on this disk, which may be empty; `dir` says in errors where it is.
+/// Reads the ledger on this disk, which may be empty; errors name `dir` as its location.
 pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<(Files, Index), LedgerError> {
     damage::finish(&*disk)?;
     let mut index = Index::default();
@@ -32,7 +32,7 @@ pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Re
     Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?, index))
 }
 
-/// Nothing is appended to this segment any more, so it is read once and summed up.
+/// Nothing is appended to this segment any more, so it is read once and gets a summary.
 fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<(), LedgerError> {
     let file = disk.open(&segment::segment_name(number))?;
     let (path, len) = (dir.join(segment::segment_name(number)), file.len()?);
@@ -75,7 +75,7 @@ fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
         warn!(file = %path.display(), offset = end, bytes = len - end, "cut off the torn tail that a crash left in a ledger");
         file.truncate(end)?;
     }
-    // It is written to from here on, and was not if it was full once.
+    // The segment is appended to again, so a summary from when it was full is stale.
     summary::forget(disk, number)?;
     write_again(&*file, (synced, end))?;
     // Its name may be as new as what is in it.
@@ -83,7 +83,7 @@ fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
     Ok(Tail { head, file, len: end })
 }
 
-/// The crash came while the segment was begun: its head is made durable before anything is written behind it.
+/// True if a crash interrupted the segment's creation. Its head is made durable before any record is written.
 fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
     let mut head = [0; HEAD_BYTES];
     if len == HEAD_BYTES as u64 {
@@ -94,11 +94,11 @@ fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
 
 /// How far the records of a segment were read.
 struct Scan {
-    /// Behind the last good one.
+    /// The end of the last valid record.
     end: u64,
-    /// A statement says that the file was durable up to here.
+    /// A `Synced` record shows that the file was durable up to here.
     synced: u64,
-    /// What stands there instead of another one.
+    /// The invalid record at `end`, if any.
     bad: Option<BadRecord>,
 }
 

@@ -1,12 +1,12 @@
 //! The message in which a block leaves: a gRPC frame around `DeliverResponse{block}`.
 //!
-//! The head of the message stands directly before the block in one buffer, so that every stream sends the same bytes
-//! and nobody encodes a block twice. Field number from the contract, Appendix A: `DeliverResponse` has `block` as 2.
+//! The head of the message directly precedes the block in one buffer, so all streams send the same bytes and no block
+//! is encoded twice. `block` is field 2 of `DeliverResponse` (docs/fabric-contract.md#field-numbers).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-/// Joins `pieces`, which together are an encoded block, behind the head of their message, whose end they are.
+/// Builds the message of the encoded block that `pieces` make up. The block is the end of the message.
 pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     let block_len: usize = pieces.iter().map(|piece| piece.len()).sum();
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX + block_len);
@@ -17,7 +17,7 @@ pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     out.freeze()
 }
 
-/// What stands before a block of so many bytes.
+/// The bytes that precede a block of this length.
 pub(super) fn message_head(block_len: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, block_len);

@@ -1,11 +1,10 @@
-//! Segment files: their names, their heads, the records in them, and how the end of one is judged after a crash.
+//! The format of segment files.
 //!
-//! A file `blocks-NNNNNN.seg` begins with a head (magic, format version, its number, a salt) and holds records `{u32
-//! len, u32 crc32c, u8 kind, u64 number, bytes}`, integers big-endian; `len` and the checksum cover everything from
-//! the kind on. After every sync a record of kind `Synced` says up to where the file had become durable. So a bad
-//! record can be judged: behind the last such statement it is a torn tail, which a crash may leave; before it, bytes
-//! that were durable have changed, which is damage. The salt, unknown to clients, keeps the content of a block from
-//! posing as such a statement.
+//! A file `blocks-NNNNNN.seg` begins with a head (magic, format version, its number, a salt) and holds records
+//! `{u32 len, u32 crc32c, u8 kind, u64 number, bytes}`, integers big-endian; `len` and the checksum cover everything
+//! from the kind on. After every sync a record of kind `Synced` says up to where the file had become durable. A bad
+//! record past that offset is a torn tail, which a crash may leave. A bad record before it is damage: durable bytes
+//! have changed. The salt, unknown to clients, keeps the content of a block from posing as a `Synced` record.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
@@ -16,12 +15,12 @@ use replica_host::disk::{Disk, DiskError, DiskFile};
 
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
-/// What the first bytes of a segment say.
+/// The first bytes of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     /// Position of the file in the ledger, from 0.
     pub number: u32,
-    /// Random, so that nobody can write a `Synced` record into a block.
+    /// Random, so that no client can forge a `Synced` record inside a block.
     pub salt: [u8; SALT_BYTES],
 }
 
@@ -78,7 +77,6 @@ pub(super) enum HeadError {
     Checksum,
 }
 
-/// What a record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// `number` and the encoded block.
@@ -118,7 +116,7 @@ pub(super) fn write_record(
     Ok(head.len() + payload.len())
 }
 
-/// What stands before the payload of a record.
+/// The bytes that precede a record's payload.
 fn record_head(kind: Kind, number: u64, payload: &[u8]) -> [u8; RECORD_OVERHEAD_BYTES] {
     let mut head = [0; RECORD_OVERHEAD_BYTES];
     let (mut fields, mut content) = head.split_at_mut(LENGTH_AND_CHECKSUM_BYTES);
@@ -152,7 +150,7 @@ pub(super) struct Scanner<R> {
 }
 
 impl<R: Read> Scanner<R> {
-    /// `input` must stand behind the head of a file of `end` bytes.
+    /// `input` must be positioned after the head of a file of `end` bytes.
     pub fn new(input: R, end: u64) -> Self {
         Self { input, offset: HEAD_BYTES as u64, end }
     }
@@ -221,11 +219,11 @@ pub(super) enum BadRecord {
     Io(io::Error),
     /// The bytes are no record.
     Invalid(&'static str),
-    /// They are an intact one of a later release, of this kind.
+    /// An intact record of this unknown kind, from a later release.
     Unknown(u8),
 }
 
-/// The greatest offset up to which a statement inside `tail` says that the file was durable; 0 if there is none.
+/// The greatest offset up to which a `Synced` record inside `tail` says that the file was durable; 0 if there is none.
 /// `tail` may begin anywhere in a file.
 pub(super) fn synced_up_to(tail: &[u8], head: &Head) -> u64 {
     let statement_bytes = RECORD_OVERHEAD_BYTES + SALT_BYTES;
@@ -381,7 +379,7 @@ mod tests {
         tail.extend(encode_record(Kind::Synced, 500, &head.salt));
         tail.extend(encode_record(Kind::Synced, 900, &other.salt));
         tail.extend(encode_record(Kind::Synced, 700, &head.salt));
-        // A block that quotes the salt is no statement.
+        // A block that quotes the salt is no `Synced` record.
         tail.extend(encode_record(Kind::Block, 9_000, &head.salt));
         assert_eq!(synced_up_to(&tail, &head), 700);
         assert_eq!(synced_up_to(b"", &head), 0);

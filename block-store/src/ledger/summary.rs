@@ -1,8 +1,8 @@
-//! Where the records of a full segment are, kept beside it, so that a start need not read the segment again.
+//! The index file of a full segment, which spares a start from reading the segment.
 //!
-//! `blocks-NNNNNN.idx` is written once nothing is appended to the segment any more. It names the segment's salt and length, so it is
-//! not taken for that of another one. It may be missing, torn or old at any time: the segment is read then, and so it is not synced.
-//! Whoever meets damage in a segment removes its summary, and the next start judges every byte.
+//! `blocks-NNNNNN.idx` is written once the segment is full. It names the segment's salt and length, so it cannot be
+//! mistaken for that of another segment. If it is missing, torn or stale, the segment is read instead; so it is not
+//! synced. A read that finds damage removes the segment's summary, and the next start verifies every byte.
 //!
 //! ```text
 //! magic, u32 version, salt, u64 bytes of the segment
@@ -25,7 +25,7 @@ pub(super) struct Summary {
     records: Vec<(Kind, u64, Position)>,
 }
 
-/// How the blocks of a segment hang on those around them.
+/// The hashes that chain a segment's blocks to those around them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ends {
     previous_hash: [u8; 32],
@@ -33,7 +33,7 @@ struct Ends {
 }
 
 impl Summary {
-    /// Reads a segment that this process filled. None if it does not read well: the next start has to judge that.
+    /// Reads a segment that this process filled. `None` if it is damaged, which the next start handles.
     pub fn of(disk: &dyn Disk, number: u32) -> Result<Option<(Head, u64, Self)>, LedgerError> {
         let file = disk.open(&segment::segment_name(number))?;
         let Ok(head) = segment::read_head(&*file)? else { return Ok(None) };
@@ -93,14 +93,14 @@ impl Summary {
         true
     }
 
-    /// Keeps it beside its segment, of so many bytes.
+    /// Writes the summary beside its segment of `segment_bytes` bytes.
     pub fn store(&self, disk: &dyn Disk, head: &Head, segment_bytes: u64) -> Result<(), DiskError> {
         let name = name(head.number);
         disk.remove(&name)?;
         disk.create(&name)?.write_at(0, &self.encode(head, segment_bytes))
     }
 
-    /// The one that was kept for a segment with this head and length, if it is whole.
+    /// Reads the summary of the segment with this head and length, if it is intact.
     pub fn load(disk: &dyn Disk, head: &Head, segment_bytes: u64) -> Option<Self> {
         let file = disk.open(&name(head.number)).ok()?;
         let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok().filter(|len| *len <= BYTES_MAX)?];
@@ -163,7 +163,7 @@ impl Summary {
     }
 }
 
-/// The next start has to read this segment.
+/// Removes a summary, so that the next start reads the segment.
 pub(super) fn forget(disk: &dyn Disk, segment: u32) -> Result<(), DiskError> {
     disk.remove(&name(segment))
 }

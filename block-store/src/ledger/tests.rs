@@ -37,7 +37,7 @@ fn flip(path: &Path, offset: u64) {
     file.write_all_at(&[byte[0] ^ 0x40], offset).unwrap();
 }
 
-/// What a start needs not read again is read again.
+/// Makes the next start read every segment.
 fn forget_summaries(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -73,8 +73,8 @@ fn real_blocks_come_back_byte_for_byte() {
     assert_eq!((tip.number, tip.header_hash), (REAL - 1, header.hash()));
 }
 
-/// After a sync that failed the system shows what it did not write, and a later sync has nothing to do. Whoever opens the ledger then
-/// counts those blocks, and must not lose them at the next loss of power.
+/// After a sync that failed the system shows what it did not write, and a later sync has nothing to do. A ledger that
+/// is opened then counts those blocks, and must not lose them at the next loss of power.
 #[test]
 fn what_a_failed_sync_left_in_memory_is_on_the_disk_once_the_ledger_was_opened_again() {
     let disk = MemDisk::default();
@@ -381,7 +381,7 @@ fn a_damaged_ledger_keeps_what_comes_before_the_damage() {
     assert!(heights.is_sorted() && heights.first() == Some(&0) && heights.last() > Some(&15), "{heights:?}");
 }
 
-/// What was read once is not read again, until somebody meets damage in it.
+/// What was read once is not read again, until a read finds damage in it.
 #[test]
 fn a_start_reads_the_segments_that_have_no_summary() {
     let dir = dir();
@@ -453,7 +453,7 @@ fn the_cache_is_bounded_and_old_blocks_are_read_from_disk() {
         "four blocks of 4.5 kB fit 40 kB, each with the message that it may be sent in"
     );
     let old = ledger.read(5).unwrap().unwrap();
-    // Whoever reads the same old block shares it, as long as somebody holds it.
+    // Readers of the same old block share it while one of them holds it.
     assert!(Arc::ptr_eq(&old, &ledger.read(5).unwrap().unwrap()));
     assert!(Arc::ptr_eq(&old, &ledger.cached(5).unwrap()));
     drop(old);

@@ -1,7 +1,7 @@
-//! What blocks take in memory, wherever they are held.
+//! Accounts for the memory of all blocks, cached or not.
 //!
-//! Those that a cache holds are bounded there. The others are held by streams whose clients have not read them yet: there may be one for each, and clients
-//! may take hours.
+//! The cache bounds its own blocks. The others are held by streams whose clients have not read them yet: each stream
+//! may hold one, for hours.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,7 +13,7 @@ use crate::limits::HELD_BLOCKS_BYTES_MAX;
 pub(super) struct Weight(usize);
 
 impl Weight {
-    /// Of a block of so many bytes.
+    /// Counts a block of this size.
     pub fn new(bytes: usize) -> Self {
         let weight = bytes + BLOCK_OVERHEAD_BYTES;
         IN_MEMORY.fetch_add(weight, Ordering::Relaxed);
@@ -31,7 +31,7 @@ impl Drop for Weight {
     }
 }
 
-/// Do streams hold so much that they should take no further block whole?
+/// True if streams hold so much memory that they should send further blocks in pieces.
 #[must_use]
 pub fn is_too_much_held() -> bool {
     IN_MEMORY.load(Ordering::Relaxed).saturating_sub(cache::MEMORY.used()) > HELD_BLOCKS_BYTES_MAX
