@@ -1,22 +1,22 @@
-//! How long a bundle waits for more envelopes: half of what acknowledgements wait on top of the way there and back, and a moment if others are
-//! sending, too.
+//! Decides how long a batch waits for more envelopes.
 //!
-//! Every request costs each node a signature's verification, whatever it holds. While acknowledgements come as fast as they can, nobody
-//! waits and a bundle leaves at once. When they come later than that, the nodes have more to do than they can, and larger
-//! bundles are what helps them. The distance does not count, however far the nodes are: it is in the fastest acknowledgements too. No
-//! node can make a frontend wait by itself, because an acknowledgement is the word of `f + 1`.
+//! Every request costs each node one signature verification, whatever its size. While acknowledgements come as fast as
+//! they can, a batch is sent at once. When they come later, the nodes are overloaded and larger batches help: a batch
+//! waits half of the extra latency. Network distance does not count, because the fastest acknowledgements include it.
+//! No single node can delay a frontend, because an acknowledgement takes `f + 1` nodes.
 //!
-//! Where disks are fast, nodes answer in time however small the bundles are, and spend most of what they have on seals and votes. So an
-//! envelope that comes right behind a bundle, sooner than any client can have heard what became of its last one, waits for company.
+//! With fast disks, nodes answer in time however small the batches are, and spend most of their processor time on seals
+//! and votes. So an envelope is also delayed briefly if it follows a batch sooner than a client could have had its last
+//! answer: that shows that several clients are sending.
 
 use std::time::{Duration, Instant};
 
 use crate::limits::{BATCH_FOLLOWED_WITHIN, BATCH_WAIT_MAX, BATCHES_APART};
 
-/// What is known about acknowledgements, and when a bundle left last.
+/// The latencies of acknowledgements, and when the last batch was sent.
 #[derive(Debug, Default)]
 pub(crate) struct BatchingDelay {
-    /// How long they take lately.
+    /// The moving average of the latency.
     usual: Duration,
     /// The fastest of the period before and of this one.
     fastest: [Option<Duration>; 2],
@@ -25,12 +25,12 @@ pub(crate) struct BatchingDelay {
 }
 
 impl BatchingDelay {
-    /// A bundle has left.
+    /// Records that a batch was sent.
     pub(crate) fn on_sent(&mut self, now: Instant) {
         self.sent_at = Some(now);
     }
 
-    /// One is acknowledged after so long.
+    /// Records the latency of an acknowledgement.
     pub(crate) fn on_held(&mut self, took: Duration, now: Instant) {
         if self.period_began.is_none_or(|began| now >= began + PERIOD) {
             self.period_began = Some(now);
@@ -40,7 +40,7 @@ impl BatchingDelay {
         self.usual = (self.usual * (SMOOTHING - 1) + took) / SMOOTHING;
     }
 
-    /// Until when a bundle that is not full waits, whose first envelope came at `first`; none if it does not.
+    /// Until when a partial batch waits whose first envelope came at `first`; `None` if it does not wait.
     pub(crate) fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
         let (fastest, sent_at) = (self.fastest.iter().flatten().min()?, self.sent_at?);
         let is_alone = first >= sent_at + BATCH_FOLLOWED_WITHIN;
@@ -53,10 +53,10 @@ impl BatchingDelay {
 /// How long the fastest acknowledgement is remembered, at least.
 const PERIOD: Duration = Duration::from_secs(5);
 
-/// The last acknowledgement counts this part.
+/// The newest latency has this reciprocal weight in the average.
 const SMOOTHING: u32 = 8;
 
-/// What a timer cannot tell from nothing.
+/// The resolution of timers.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// What a bundle of somebody who is alone waits after so many acknowledgements of each of these kinds.
+    /// The delay of a lone client's batch after these counts and latencies of acknowledgements.
     fn wait_after(acknowledgements: &[(u32, Duration)]) -> Duration {
         let (mut delay, mut now) = (BatchingDelay::default(), Instant::now());
         for &(count, took) in acknowledgements {

@@ -1,8 +1,8 @@
-//! Whose turn it is to bring the body of a block that is otherwise complete.
+//! Chooses the node to ask for the body of a block whose header is certified.
 //!
-//! The node whose turn it is gets a moment; then another one that has signed the block is asked, and so on around, with
-//! growing patience. Who owed a body and did not bring it is skipped for a while, so a silent node costs one short pause
-//! and not one per turn. No clock here: the collector tells the time, or the simulator.
+//! The node whose turn it is gets a short timeout. Then the other signers are asked in rotation, with a growing
+//! timeout. A node that failed to send a body is skipped for a while, so a silent node costs one short pause, not one
+//! for each turn. The caller passes the time.
 
 use std::time::{Duration, Instant};
 
@@ -10,18 +10,18 @@ use mod_smart::{ReplicaId, Voters};
 
 use crate::limits::{BODY_AFTER_MAX, BODY_AFTER_MIN, SILENT_SOURCE_SKIPPED};
 
-/// Which nodes have owed bodies and not brought them.
+/// The nodes that are skipped because they failed to send a body.
 #[derive(Debug)]
 pub struct Silence(Vec<Option<Instant>>);
 
 impl Silence {
-    /// Nobody yet, of so many nodes.
+    /// Skips none of this many nodes.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
         Self(vec![None; nodes])
     }
 
-    /// This one has not brought what it owed, or something else.
+    /// Skips a node for a while, because it sent no body or a wrong one.
     pub fn blame(&mut self, replica: ReplicaId, now: Instant) {
         self.0[replica.index()] = Some(now + SILENT_SOURCE_SKIPPED);
     }
@@ -34,9 +34,9 @@ impl Silence {
 /// The search for one body.
 #[derive(Debug)]
 pub struct BodySearch {
-    /// Whose turn it is, or was.
+    /// The node that is or was last waited for.
     turn: ReplicaId,
-    /// Is it given time?
+    /// Whether that node is still waited for.
     is_awaited: bool,
     deadline: Instant,
     timeout: Duration,
@@ -51,14 +51,14 @@ pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch 
 }
 
 impl BodySearch {
-    /// When somebody else is to be asked.
+    /// When the next node is to be asked.
     #[must_use]
     pub const fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// Asks somebody else for the body, if it is time: of those that hold the block the first that `ask` can ask. Gives back who has
-    /// let the time pass; said once.
+    /// Once the deadline has passed, asks the first of the block's holders for which `ask` succeeds. Returns the node
+    /// that missed the deadline, once.
     pub fn go_on(
         &mut self,
         holders: Voters,
@@ -80,13 +80,13 @@ impl BodySearch {
         late
     }
 
-    /// Who has let the deadline pass; said once.
+    /// The node that missed the deadline; returned once.
     fn overdue(&mut self, now: Instant) -> Option<ReplicaId> {
         let is_overdue = now >= self.deadline && std::mem::take(&mut self.is_awaited);
         is_overdue.then_some(self.turn)
     }
 
-    /// A node has brought something else: if it is the one that was waited for, no more of that.
+    /// Stops waiting for a node that sent a wrong body.
     pub fn on_wrong(&mut self, replica: ReplicaId, now: Instant) {
         if replica == self.turn {
             self.is_awaited = false;
@@ -104,7 +104,6 @@ impl BodySearch {
         sources
     }
 
-    /// This one was asked.
     fn on_asked(&mut self, replica: ReplicaId, now: Instant) {
         self.turn = replica;
         self.is_awaited = true;
@@ -112,7 +111,7 @@ impl BodySearch {
         self.timeout = (self.timeout * 2).min(BODY_AFTER_MAX);
     }
 
-    /// Nobody could be asked: all their links are down or full.
+    /// No node could be asked: all their links are down or full.
     fn on_nobody(&mut self, now: Instant) {
         self.deadline = now + BODY_AFTER_MIN;
     }

@@ -1,15 +1,16 @@
-//! How sure a node is of a block that it signs, and whose signatures count together.
+//! Decides which block signatures count together.
 //!
-//! A decided block stays. A tentative one was written by a quorum in one regency and stays unless that regency ends too early; it
-//! is final once a quorum of nodes has signed it in *the same* regency, for then a quorum holds the certificate that binds
-//! its instance (PROTOCOL.md, Tentative blocks). Who says that a block is decided may be counted with those of any
-//! regency: a correct node says so of final blocks only, and a liar could as well claim to be of that regency.
+//! A decided block stays. A tentative one was written by a quorum in one regency and stays unless that regency ends too
+//! early; it is final once a quorum of nodes has signed it in *the same* regency, for then a quorum holds the
+//! certificate that binds its instance (PROTOCOL.md#normal-phase, Tentative blocks). A signature marked as decided
+//! counts with those of any regency: a correct node marks only final blocks so, and a malicious node could as well
+//! claim that regency.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mod_smart::{Regency, ReplicaId, Voters};
 
-/// How sure a node is of a block.
+/// The state of a block at the node that signs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finality {
     /// A quorum wrote it in this regency.
@@ -18,24 +19,25 @@ pub enum Finality {
     Decided,
 }
 
-/// Who has signed one header, and how sure each of them is.
+/// The signers of one header, each with the finality that it reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Support(BTreeMap<ReplicaId, Finality>);
 
 impl Support {
-    /// A node says how sure it is. Only what makes it surer, or is of a later regency, changes anything.
+    /// Records a node's finality. Only a decision or a later regency replaces an earlier report.
     pub(crate) fn add(&mut self, replica: ReplicaId, finality: Finality) {
         let known = self.0.entry(replica).or_insert(finality);
         *known = finality.max(*known);
     }
 
-    /// Those who are sure.
+    /// The signers that report the block as decided.
     #[must_use]
     pub(crate) fn decided(&self) -> Voters {
         self.of(|finality| finality == Finality::Decided)
     }
 
-    /// The sets of nodes whose signatures count together: of each regency, with those who are sure. Never empty sets.
+    /// The sets of nodes whose signatures count together: those of each regency, plus those that report a decision. No
+    /// set is empty.
     pub(crate) fn together(&self) -> impl Iterator<Item = Voters> {
         let finalities: BTreeSet<Finality> = self.0.values().copied().collect();
         finalities.into_iter().map(|one| self.of(|other| other == one || other == Finality::Decided))

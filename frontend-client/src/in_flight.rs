@@ -1,12 +1,12 @@
-//! The requests that are on their way to the nodes: numbers, seals, answers, and who must be sent what again.
+//! Tracks a frontend's requests until the nodes hold them.
 //!
-//! A request goes to every node at once and is *held* when `f + 1` of them say that it is durable with them: one of
-//! those is correct and will press for it (protocol.md, "Requests, clients, overload"). It leaves this table when every
-//! node has said so, or, once held, after a while. What a node could not take, because it was away, behind or
-//! overloaded, is owed to it and sent later: nothing is dropped silently. One node's word moves nothing but what is sent
-//! to that node; beginning a new session takes `f + 1` of them, and so does the number that it begins with.
+//! A request goes to every node at once. It is *held* when `f + 1` nodes report it durable: one of them is correct and
+//! will get it ordered (PROTOCOL.md#normal-phase). It leaves the table when every node has acknowledged it, or some
+//! time after it is held. A request that a node could not take, being disconnected, behind or overloaded, is *owed* to
+//! it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to that node;
+//! ending a session takes `f + 1` nodes, and so does raising the next session's number.
 //!
-//! No clock and no task here: the relay tells the time. So does the simulator, whose frontends go by this table, too.
+//! The table has no clock or task. The relay passes the time, and so does the simulator.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::limits::{
 use crate::link::{Link, Observation};
 use crate::message::RequestAnswer;
 
-/// The table. `W` is whoever waits for a request to be held; it is given back when that is so. `K` is the key that seals.
+/// The table of requests. `W` is a waiter, which is returned when its request is held. `K` is the key that seals.
 #[derive(Debug)]
 pub struct InFlight<W, K, L> {
     view: View,
@@ -40,36 +40,36 @@ pub struct InFlight<W, K, L> {
     session_window: u64,
     next: Sequence,
     requests: BTreeMap<Sequence, Outstanding<W>>,
-    /// Those of them that are not held yet.
+    /// The requests that are not held yet.
     unheld: BTreeSet<Sequence>,
     /// Requests that are held, oldest first; some may have left the table since.
     settled: VecDeque<(Sequence, Instant)>,
     settled_bytes: usize,
-    /// Who says that the session has ended.
+    /// The nodes that report the session as ended.
     stale: Voters,
-    /// The lowest session that each node has last said to be open.
+    /// The lowest session that each node has last reported as open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
 
-/// Everything about a frontend that requests need.
+/// The frontend from which requests originate.
 #[derive(Debug)]
 pub struct Origin<K> {
-    /// The nodes.
+    /// The group that orders the requests.
     pub view: View,
-    /// Its name.
+    /// The client id in its requests.
     pub frontend: FrontendId,
     /// Seals its requests.
     pub key: Arc<K>,
     /// The number of its first session.
     pub session: SessionId,
-    /// How far it numbers beyond the lowest request that is not held.
+    /// How far sequence numbers may run ahead of the lowest request that is not held.
     pub session_window: u64,
 }
 
-/// What has become of requests, for the status page.
+/// Counts of requests, for the status page.
 #[derive(Debug, Default)]
 pub struct RequestCounters {
     /// Requests without enough acknowledgements.
@@ -92,18 +92,18 @@ struct Outstanding<W> {
     waiters: Vec<W>,
 }
 
-/// Where we stand with one node.
+/// The state of sending to one node.
 #[derive(Debug)]
 struct NodeState {
     is_connected: bool,
-    /// What it has not been sent, or could not take.
+    /// The requests that it was not sent, or could not take.
     owed: BTreeSet<Sequence>,
     retry_at: Option<Instant>,
     retry_after: Duration,
 }
 
 impl<W, K: Signer, L: Link> InFlight<W, K, L> {
-    /// No request yet to these nodes, which are those of the view in its order.
+    /// An empty table. `nodes` are the links to the view's replicas, in its order.
     #[must_use]
     pub fn new(origin: Origin<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
         let states = nodes.iter().map(|_| NodeState::new()).collect();
@@ -137,7 +137,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.unheld.len() < REQUESTS_UNHELD_MAX && self.next.0 - lowest.0 < self.session_window
     }
 
-    /// Until when a bundle that is not full, whose first envelope came at `first`, should wait for more, if it should.
+    /// Until when a batch that is not full, whose first envelope came at `first`, should wait for more, if it should.
     pub fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
         self.delay.waits_until(first, now)
     }
@@ -172,7 +172,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.count();
     }
 
-    /// A session with this node stands: it may lack everything.
+    /// Starts a session with a node, which may lack every request.
     pub fn on_connected(&mut self, replica: ReplicaId, now: Instant) {
         self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
@@ -180,7 +180,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.send_owed(replica, now);
     }
 
-    /// The session is over.
+    /// Ends the session with a node.
     pub fn on_disconnected(&mut self, replica: ReplicaId) {
         self.forget_acknowledgements_of(replica);
         if let Some(state) = self.states.get_mut(replica.index()) {
@@ -188,15 +188,15 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
     }
 
-    /// What it held was durable with it. It may come back without its disk, though, and other replicas can only remind it of what
-    /// they hold themselves by then.
+    /// A node may come back without its disk, and other replicas can give it only what they hold themselves by then. So
+    /// its acknowledgements do not outlast its session.
     fn forget_acknowledgements_of(&mut self, replica: ReplicaId) {
         for request in self.requests.values_mut() {
             request.held = request.held.iter().filter(|holder| *holder != replica).collect();
         }
     }
 
-    /// A node has answered. Gives back who waited for what is held by it; says whether a new session must begin.
+    /// Handles a node's answer. Returns the waiters of a request that is now held, or that a new session must begin.
     pub fn on_answer(&mut self, replica: ReplicaId, answer: &RequestAnswer, now: Instant) -> Answered<W> {
         if !self.view.has(replica) {
             return Answered::Nothing;
@@ -253,7 +253,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.count();
     }
 
-    /// Is there no number above that of this session?
+    /// True if no session number is left above the present one.
     pub fn is_in_last_session(&self) -> bool {
         self.session.next() == self.session
     }
@@ -279,8 +279,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         retries.chain(self.resend_due).chain(settled).min()
     }
 
-    /// The lowest session that is open: the highest number such that `f + 1` nodes have named it or a higher one. One of them is
-    /// correct, so however many lie, they raise it no further than it truly is.
+    /// The lowest open session: the highest number such that `f + 1` nodes have named it or a higher one. One of them
+    /// is correct, so malicious nodes cannot raise it above the true value.
     fn lowest_open(&self) -> SessionId {
         let named = |least: SessionId| {
             let nodes = self.view.replicas().zip(&self.lowest_open);
@@ -389,11 +389,11 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 /// What an answer leads to.
 #[derive(Debug)]
 pub enum Answered<W> {
-    /// Nothing yet.
+    /// The caller has nothing to do.
     Nothing,
     /// A request is held; these waited for it.
     Held(Vec<W>),
-    /// A correct node says that our session has ended.
+    /// A correct node reports that this session has ended.
     SessionEnded,
 }
 

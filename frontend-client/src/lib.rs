@@ -1,7 +1,8 @@
-//! What a frontend decides as a client of an ordering group. The programs, the simulator and the laboratory share it.
+//! The decisions of a frontend as a client of an ordering group.
 //!
-//! This crate is pure: it reads no clock and touches no socket. [`in_flight`] follows requests until `f + 1` nodes hold
-//! them. [`pushed_blocks`], [`tally`] and [`body_search`] turn what nodes push into certified blocks.
+//! The programs, the simulator and the laboratory share this crate. It is pure: it reads no clock and touches no
+//! socket. [`in_flight`] follows requests until `f + 1` nodes hold them. [`pushed_blocks`], [`tally`] and
+//! [`body_search`] turn what nodes push into certified blocks.
 #![forbid(unsafe_code)]
 
 mod batching_delay;

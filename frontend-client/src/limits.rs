@@ -1,11 +1,11 @@
-//! Every bound of the frontend's side towards the nodes, in one place: what may wait, how long, and how much of it.
+//! The bounds of a frontend's side towards the nodes.
 
 use std::time::Duration;
 
 /// Bytes of envelopes that are taken and not yet acknowledged, over all clients. Beyond: `Overloaded` at once.
 pub const SUBMITTED_BYTES_MAX: usize = 64 << 20;
 
-/// What an envelope costs of that besides its own bytes, so that many tiny ones are bounded too.
+/// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 512;
 
 /// Most envelopes in one request.
@@ -14,24 +14,24 @@ pub const BATCH_ENVELOPES_MAX: usize = 500;
 /// Most bytes of envelopes in one request, unless a single one is larger.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Longest time that a bundle waits for more envelopes while the nodes are slow to acknowledge.
+/// Longest time that a batch waits for more envelopes while the nodes are slow to acknowledge.
 pub const BATCH_WAIT_MAX: Duration = Duration::from_millis(20);
 
-/// An envelope that comes within this time of a bundle is not the answer of a client to an acknowledgement: that takes longer, because nodes let
-/// bodies wait as long for company before they sync them.
+/// An envelope within this time of a batch is no client's reaction to an acknowledgement. That takes longer, because
+/// nodes batch bodies for as long before they sync them.
 pub const BATCH_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
 
-/// From one bundle to the next while envelopes come so closely.
+/// The interval between batches while envelopes come that closely.
 pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
-/// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is bundled, so the
-/// bundles grow with the load and an idle frontend adds no delay.
+/// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is batched, so the
+/// batchs grow with the load and an idle frontend adds no delay.
 pub(crate) const REQUESTS_UNHELD_MAX: usize = 16;
 
 /// How long a client waits for an acknowledgement before it is told that none came.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// How long a node that is overloaded is left alone at first, and at most.
+/// The first and the longest pause before an overloaded node is sent a request again.
 pub(crate) const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 /// See [`RETRY_AFTER_MIN`].
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// Most bytes sent to one node in one round of sending again, unless a single request is larger.
 pub(crate) const RETRY_BYTES_MAX: usize = 4 << 20;
 
-/// A request without enough acknowledgements is sent again after this long to whoever did not answer.
+/// A request without enough acknowledgements is sent again after this long to the nodes that did not answer.
 pub(crate) const RESEND_AFTER: Duration = Duration::from_secs(5);
 
 /// Acknowledged requests are kept this long for nodes that were away, and so many bytes of them.
@@ -47,7 +47,7 @@ pub(crate) const SETTLED_KEPT: Duration = Duration::from_secs(10);
 /// See [`SETTLED_KEPT`].
 pub(crate) const SETTLED_BYTES_MAX: usize = 16 << 20;
 
-/// From the beginning of one session to that of the next, if nodes end it so soon.
+/// The least interval between the starts of two sessions.
 pub const SESSIONS_APART: Duration = Duration::from_secs(1);
 
 /// Bytes and frames that may wait for one node. Past the bound the node is lagging: it is sent what it lacks later.
@@ -55,7 +55,7 @@ pub const OUTBOX_BYTES_MAX: usize = 16 << 20;
 /// See [`OUTBOX_BYTES_MAX`].
 pub const OUTBOX_FRAMES_MAX: usize = 20_000;
 
-/// Bytes of the answer to Hello: a list of up to [`frontend_shim::links::frame::CHANNELS_MAX`] channels.
+/// Bytes of the answer to Hello: a list of up to `frontend_shim::links::frame::CHANNELS_MAX` channels.
 pub const WELCOME_BYTES_MAX: usize = 2 << 20;
 
 /// How long a node may take to answer Hello.
@@ -66,10 +66,10 @@ pub const RECONNECT_AFTER_MIN: Duration = Duration::from_millis(50);
 /// See [`RECONNECT_AFTER_MIN`].
 pub const RECONNECT_AFTER_MAX: Duration = Duration::from_secs(2);
 
-/// How often a node is asked whether it is there.
+/// The interval between pings to a node.
 pub const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node that has said nothing for this long is taken for gone.
+/// A node that has sent nothing for this long counts as disconnected.
 pub const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Answers of nodes that wait for the relay; with so many, links are not read.
@@ -87,7 +87,7 @@ pub const WINDOW_BYTES: usize = 32 << 20;
 pub(crate) const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
 
 /// How long a body may be missing from a block that is otherwise complete before another node is asked; doubles with
-/// each node asked, up to [`BODY_AFTER_MAX`].
+/// each node asked, up to `BODY_AFTER_MAX`.
 pub const BODY_AFTER_MIN: Duration = Duration::from_millis(250);
 /// See [`BODY_AFTER_MIN`].
 pub(crate) const BODY_AFTER_MAX: Duration = Duration::from_secs(8);

@@ -1,4 +1,4 @@
-//! The way to one node, as [`crate::in_flight::InFlight`] needs it.
+//! The link to one node, as [`crate::in_flight::InFlight`] needs it.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! What nodes tell a frontend about its requests and its channels' blocks.
+//! The messages from nodes to a frontend.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -7,7 +7,7 @@ use mod_smart::{Answer, Digest, FrontendId, ReplicaId, Sequence, SessionId, View
 
 use crate::finality::Finality;
 
-/// How a frontend comes by the bodies of blocks.
+/// How a frontend gets the bodies of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bodies {
     /// One node pushes each, see [`body_source`].
@@ -16,10 +16,10 @@ pub enum Bodies {
     SharedLedger,
 }
 
-/// What became of a request at the node that says so.
+/// A node's answer to a request.
 ///
-/// Beside [`Answer::Stale`] goes a second one that names the lowest session which is open, as the answer to
-/// [`mod_smart::request::NO_REQUEST`]. Frontends that do not know of it take it for an answer in a session that is not theirs.
+/// [`Answer::Stale`] is accompanied by an answer to [`mod_smart::request::NO_REQUEST`] that names the lowest open
+/// session. Older frontends ignore that as an answer in another session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestAnswer {
     /// The frontend's session.
@@ -28,7 +28,7 @@ pub struct RequestAnswer {
     pub sequence: Sequence,
     /// Digest of the request.
     pub digest: Digest,
-    /// The answer.
+    /// Whether the node holds the request, or why not.
     pub answer: Answer,
 }
 
@@ -39,7 +39,7 @@ pub struct Push {
     pub channel: ChannelId,
     /// Its number; never 0.
     pub number: u64,
-    /// How sure the node is of it.
+    /// Whether the block is decided or tentative at the node.
     pub finality: Finality,
     /// Header hash of the block before it.
     pub previous_hash: [u8; 32],
@@ -53,9 +53,9 @@ pub struct Push {
     pub body: Option<Bytes>,
 }
 
-/// The node that sends the body of a block to a frontend: they take turns, and start at different ones for different
-/// frontends. Where weights differ those with the greatest take turns among themselves: they are in every fast quorum, so a
-/// frontend seldom waits for a body that comes from farther than the signatures. Both sides compute it.
+/// The node that sends a block's body to a frontend; both sides compute it. Nodes take turns, starting at different
+/// ones for different frontends. Where weights differ, only the heaviest take turns: they are in every fast quorum, so
+/// a body seldom comes from farther away than the signatures.
 #[must_use]
 pub fn body_source(frontend: FrontendId, number: u64, view: &View) -> ReplicaId {
     let greatest = view.replicas().map(|replica| view.weight(replica)).max();
@@ -72,7 +72,7 @@ pub fn encode_channel(writer: &mut Writer, channel: &ChannelId) {
 /// Reads the name of a channel.
 ///
 /// # Errors
-/// A name that breaks Fabric's rule is no channel; its length is the only thing worth telling.
+/// The name breaks Fabric's rule. The error gives only its length.
 pub fn decode_channel(reader: &mut Reader) -> Result<ChannelId, CodecError> {
     let name = reader.bytes()?;
     let refused = || CodecError::Count(name.len() as u64);

@@ -1,4 +1,4 @@
-//! What a frontend can see a node do that no correct node does.
+//! The faults of nodes that a frontend can detect.
 
 /// A kind of fault of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub enum Misbehaviour {
     BeyondCredit,
     /// Bytes that are no message, or a message out of place.
     Garbage,
-    /// It does not want a session with us.
+    /// The node refuses a session.
     Refused,
 }
 

@@ -1,8 +1,8 @@
-//! The blocks of one channel that nodes have pushed and that wait to be certified, in a window that moves with the last that was.
+//! The window of pushed blocks of one channel that wait to be certified.
 //!
-//! Each node has two places for each block, one for what it says before the block is decided (its latest regency counts) and one
-//! for what it says then, so what a node sends in excess can only hurt itself. Bodies are taken from the node whose turn it is
-//! and from one that was asked, up to a bound for each node.
+//! Each node has two slots for each block: one for its tentative push of the latest regency, one for its decided push.
+//! So a node that sends too much displaces only its own pushes. Bodies are accepted from the node whose turn it is and
+//! from nodes that were asked, up to a bound for each node.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,31 +15,31 @@ use crate::limits::{BODY_BYTES_PER_NODE_MAX, WINDOW_BLOCKS_MAX};
 use crate::message::{Bodies, Push, body_source};
 use crate::misbehaviour::Misbehaviour;
 
-/// The blocks.
+/// The pushes from the lowest uncertified block on.
 #[derive(Debug)]
 pub struct PushedBlocks {
     frontend: FrontendId,
     bodies: Bodies,
     view: View,
-    /// The lowest that is not certified.
+    /// The lowest block that is not certified.
     next: u64,
-    /// The first block that nobody may push yet.
+    /// The first block that no node may push yet.
     until: u64,
     pushes: BTreeMap<u64, BTreeMap<Place, Push>>,
     /// Bytes of bodies held from each node.
     body_bytes: Vec<usize>,
-    /// Who was asked for the body of the next block.
+    /// The nodes that were asked for the body of the next block.
     asked: Voters,
 }
 
-/// Whose push it is, and whether of a decided block.
+/// The sender of a push, and whether the block is decided.
 type Place = (ReplicaId, bool);
 
-/// What goes wrong with a push: something to hold against its sender.
+/// The misbehaviour of a push's sender, with details for the log.
 pub type MisbehaviourReport = (Misbehaviour, String);
 
 impl PushedBlocks {
-    /// None yet, of a channel whose blocks are certified up to the one before `next`.
+    /// An empty window for a channel whose blocks below `next` are certified.
     #[must_use]
     pub fn new(next: u64, (frontend, bodies): (FrontendId, Bodies), view: View) -> Self {
         let body_bytes = vec![0; view.n()];
@@ -53,7 +53,7 @@ impl PushedBlocks {
         self.next
     }
 
-    /// The first block that nobody may push yet.
+    /// The first block that no node may push yet.
     #[must_use]
     pub const fn until(&self) -> u64 {
         self.until
@@ -62,7 +62,7 @@ impl PushedBlocks {
     /// Takes a block from a node.
     ///
     /// # Errors
-    /// What is to be held against the node.
+    /// The node has misbehaved.
     pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), MisbehaviourReport> {
         let number = push.number;
         if number < self.next {
@@ -92,23 +92,23 @@ impl PushedBlocks {
         Ok(())
     }
 
-    /// What there is of the next block.
+    /// The pushes of the next block.
     pub fn of_next(&self) -> impl Iterator<Item = (ReplicaId, &Push)> {
         let pushes = self.pushes.get(&self.next).into_iter().flatten();
         pushes.map(|((replica, _), push)| (*replica, push))
     }
 
-    /// This node was asked for the body of the next block.
+    /// Records that a node was asked for the body of the next block.
     pub fn on_asked(&mut self, replica: ReplicaId) {
         self.asked.insert(replica);
     }
 
-    /// Forgets what a node has sent as the body of the next block: it has turned out wrong.
+    /// Drops a node's body of the next block, which has proved wrong.
     pub fn drop_body(&mut self, replica: ReplicaId) {
         [false, true].into_iter().for_each(|is_decided| self.take_body(self.next, (replica, is_decided)));
     }
 
-    /// Goes on to the block after the next one, with a window of so many blocks.
+    /// Moves to the following block, with a window of `window_blocks`.
     pub fn advance(&mut self, window_blocks: u64) {
         let done = self.next;
         let places: Vec<_> = self.pushes.get(&done).into_iter().flat_map(BTreeMap::keys).copied().collect();
@@ -133,7 +133,7 @@ impl PushedBlocks {
         Err((Misbehaviour::BeyondCredit, "a body that was not asked for".to_owned()))
     }
 
-    /// A body beyond the bound is forgotten; it is asked for when its turn comes. One body always fits, and so does one
+    /// A body beyond the bound is dropped, and fetched when its block is next. One body always fits, and so does that
     /// of the next block.
     fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
         let held = &mut self.body_bytes[place.0.index()];

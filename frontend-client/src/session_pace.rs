@@ -1,5 +1,7 @@
-//! When a frontend whose session has ended begins the next one: at once, unless it has just done so. Every session costs a round of
-//! messages, and nodes that refuse one would hear of nothing else.
+//! Spaces out the sessions of a frontend.
+//!
+//! A new session begins at once, unless the last one has just begun. Every session costs a round of messages, which
+//! would otherwise flood nodes that keep refusing.
 
 use std::time::Instant;
 
@@ -13,7 +15,7 @@ pub struct SessionPace {
 }
 
 impl SessionPace {
-    /// The session has ended. Say it as often as you hear it.
+    /// Records that the session has ended. Repeated calls change nothing.
     pub fn on_ended(&mut self, now: Instant) {
         let earliest = self.begun.map_or(now, |begun| begun + SESSIONS_APART);
         self.due.get_or_insert(earliest);
@@ -24,7 +26,7 @@ impl SessionPace {
         self.due
     }
 
-    /// Does it begin now? Said once.
+    /// True, once, when the next session is due.
     pub fn begins(&mut self, now: Instant) -> bool {
         let begins = self.due.is_some_and(|due| due <= now);
         if begins {

@@ -1,11 +1,11 @@
-//! Counts what nodes have signed under one block number, until one header is certified.
+//! Counts the signatures under one block number until a header is certified.
 //!
 //! A push counts for its header and metadata value together, once per node, and only after its signature has been
-//! verified: peers will verify it too. How many certify a header is said in the [`SignatureVerifier`]. What nodes say before a
-//! block is decided counts in their regency only ([`crate::finality`]). Nothing is verified twice, and nothing after the
+//! verified: peers will verify it too. The [`SignatureVerifier`] decides which signatures certify a header. Tentative
+//! pushes count only within their regency ([`crate::finality`]). Nothing is verified twice, and nothing after the
 //! certificate is complete.
 //!
-//! The simulator's frontends count with it, too, over signatures that are quicker to make.
+//! The simulator's frontends use it too, with cheaper signatures.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use crate::finality::{Finality, Support};
 use crate::message::Push;
 use crate::misbehaviour::Misbehaviour;
 
-/// Says which signatures are good, and which of them together are enough.
+/// Verifies block signatures and decides when they are enough.
 pub trait SignatureVerifier {
-    /// A good signature.
+    /// A verified signature.
     type Signed: Clone;
 
-    /// The signature of a pushed block, whose header has this DER.
+    /// Verifies the signature of a pushed block whose header has this DER.
     ///
     /// # Errors
-    /// It is not a good one of this node.
+    /// The signature is invalid, or another node's.
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Self::Signed, String>;
 
     /// Do these nodes' signatures certify the block?
@@ -34,23 +34,23 @@ pub trait SignatureVerifier {
         Self::Signed: 'a;
 }
 
-/// What is known of one block number.
+/// The signatures under one block number.
 #[derive(Debug)]
 pub struct Tally<S> {
     number: u64,
     previous_hash: [u8; 32],
-    /// What was looked at, of whom. A node whose regencies change all the time is not looked at for ever.
+    /// The finalities that were examined for each node. Bounded, for a node whose regency keeps changing.
     examined: BTreeMap<ReplicaId, Vec<Finality>>,
     candidates: Vec<Candidate<S>>,
 }
 
-/// A header that somebody signed.
+/// A header with at least one valid signature.
 #[derive(Debug)]
 struct Candidate<S> {
     data_hash: [u8; 32],
     value: Bytes,
     support: Support,
-    /// One of each who signed.
+    /// One signature of each signer.
     signatures: BTreeMap<ReplicaId, S>,
 }
 
@@ -65,7 +65,7 @@ pub struct Certified<S> {
     pub value: Bytes,
     /// The signatures, in replica order.
     pub signatures: Vec<S>,
-    /// Whose they are.
+    /// The replicas that made the signatures.
     pub voters: Voters,
 }
 
@@ -78,13 +78,13 @@ impl<S> Certified<S> {
 }
 
 impl<S: Clone> Tally<S> {
-    /// Nothing yet of the block `number`, which follows the header with this hash.
+    /// An empty tally for block `number`, which follows the header with this hash.
     #[must_use]
     pub const fn new(number: u64, previous_hash: [u8; 32]) -> Self {
         Self { number, previous_hash, examined: BTreeMap::new(), candidates: Vec::new() }
     }
 
-    /// Looks at what nodes have pushed until a header is certified. What is to be held against one of them goes to `report`.
+    /// Examines pushes until a header is certified. Passes misbehaviour to `report`.
     pub fn count<'a>(
         &mut self,
         pushes: impl IntoIterator<Item = (ReplicaId, &'a Push)>,
@@ -105,7 +105,7 @@ impl<S: Clone> Tally<S> {
         None
     }
 
-    /// Looks at what a node pushed, once.
+    /// Examines a node's push, once for each finality.
     ///
     /// # Errors
     /// The node has misbehaved.
@@ -130,7 +130,7 @@ impl<S: Clone> Tally<S> {
                 Finality::Tentative(_) => Ok(()),
             };
         }
-        // Equal headers are signed once: of a node that has signed this one, it only matters how sure it is now.
+        // If the node has signed this header already, only its new finality matters.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
         if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
             candidate.support.add(replica, push.finality);
@@ -158,14 +158,14 @@ impl<S: Clone> Tally<S> {
         })
     }
 
-    /// Who is sure of something else than what is certified.
+    /// The nodes that report another header as decided than the certified one.
     #[must_use]
     pub fn dissenters(&self, certified: &Certified<S>) -> Voters {
         let others = self.candidates.iter().filter(|candidate| !candidate.says(&certified.data_hash, &certified.value));
         others.flat_map(|candidate| candidate.support.decided().iter()).collect()
     }
 
-    /// How many different headers have a good signature.
+    /// How many different headers have a valid signature.
     #[must_use]
     pub const fn headers(&self) -> usize {
         self.candidates.len()
@@ -191,7 +191,7 @@ impl<S> Candidate<S> {
         self.data_hash == *data_hash && self.value == *value
     }
 
-    /// Those by whose signatures it is final, if it is: their signatures count together and certify it.
+    /// The signers that make it final, if any: their signatures count together and certify it.
     fn final_by(&self, verifier: &impl SignatureVerifier<Signed = S>) -> Option<Voters> {
         let is_final = |voters: &Voters| {
             let signed = self.signatures.iter().filter(|(replica, _)| voters.contains(**replica));
@@ -201,5 +201,6 @@ impl<S> Candidate<S> {
     }
 }
 
-/// Regencies in which what one node says of one block is looked at. It is decided long before, or the node lies.
+/// The most regencies in which one node's pushes of one block are examined. A block is decided long before, unless the
+/// node is faulty.
 const REGENCIES_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! The table before nodes whose outboxes are looked into.
+//! The table of requests, over links whose queues the tests inspect.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 use std::cell::RefCell;
@@ -57,7 +57,7 @@ impl Link for TestLink {
     }
 }
 
-/// The table before four nodes whose outboxes are looked into.
+/// A table with its nodes' queues.
 struct World {
     table: InFlight<&'static str, Key, TestLink>,
     outboxes: Vec<TestLink>,
