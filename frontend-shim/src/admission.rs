@@ -1,4 +1,4 @@
-//! Whether envelopes may be ordered: the one table of contract §1.3 and §2.1.
+//! Decides whether envelopes may be ordered (docs/fabric-contract.md#broadcast, docs/fabric-contract.md#filters).
 //!
 //! The order of the checks and the texts are those of Fabric v3, since tools match on them:
 //!
@@ -9,8 +9,8 @@
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
 //! ```
 //!
-//! What is admitted carries the config sequence under which it was judged: whoever orders it later knows what the
-//! verdict rests on. An empty envelope is one without a header, as in Fabric.
+//! An admitted envelope carries the config sequence under which it was validated, so the nodes know what the verdict
+//! rests on. An empty envelope is one without a header, as in Fabric.
 
 pub mod authentication;
 pub(crate) mod batch_queue;
@@ -35,28 +35,28 @@ use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::Order;
 use crate::channels::{Channel, ChannelState, Channels};
 
-/// An identity that signs for this process, shared by all that work for it.
+/// An identity that signs for this process, shared by its tasks.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
 
 /// An envelope that may be ordered.
 #[derive(Clone, Debug)]
 pub struct Admitted {
-    /// Where it belongs.
+    /// The channel that orders it.
     pub channel: Arc<Channel>,
-    /// What is asked of the cluster.
+    /// The order for the cluster.
     pub what: Admissible,
 }
 
-/// What may be asked of the cluster.
+/// The kinds of admitted envelopes.
 #[derive(Clone, Debug)]
 pub enum Admissible {
-    /// An ordinary envelope, in its canonical form: the received bytes, unless those were spelled otherwise.
+    /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
     Ordinary(Order),
     /// A configuration update, wrapped.
     Update(Box<WrappedUpdate>),
 }
 
-/// What the client is told instead.
+/// The answer to an envelope that is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// Never SUCCESS.
@@ -75,23 +75,23 @@ impl Refusal {
         Self::new(Status::ServiceUnavailable, info)
     }
 
-    /// The answer to what a filter refuses, behind these words.
+    /// The refusal for a filter's rejection, with `prefix` before its text.
     pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
         let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
         Self::new(status, format!("{prefix}{reject}"))
     }
 }
 
-/// What envelopes are judged by.
+/// The context in which envelopes are validated.
 #[derive(Clone, Copy)]
 pub struct Rules<'a> {
-    /// Who signs what configuration updates lead to. Without, none are taken.
+    /// Signs the results of configuration updates. Without it, updates are refused.
     pub signer: Option<&'a dyn EnvelopeSigner>,
-    /// The time.
+    /// The time for checks of expiry.
     pub moment: Moment,
 }
 
-/// An envelope that was looked at.
+/// The result of validating an envelope.
 #[derive(Debug)]
 pub struct Judged {
     /// The channel that it names, if that is one of this process.
@@ -102,8 +102,8 @@ pub struct Judged {
     pub verdict: Result<Admitted, Refusal>,
 }
 
-/// Judges the bytes of each of these envelopes, in their order. Their signatures are verified together. Costs the time of that, and for a
-/// configuration update milliseconds.
+/// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
+/// milliseconds on a configuration update.
 #[must_use]
 pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
     let mut validations: Vec<Validation> =
@@ -114,7 +114,7 @@ pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -
     judged
 }
 
-/// Says it once, and loudly, if tables for frequent keys and the library have come to different verdicts about a signature.
+/// Logs one error if the precomputed tables for frequent keys and the library have disagreed about a signature.
 pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
@@ -125,7 +125,7 @@ pub fn report_disagreement() {
     }
 }
 
-/// An envelope that is being judged.
+/// An envelope that is being validated.
 struct Validation {
     channel: Option<Arc<Channel>>,
     header_type: Option<i32>,
@@ -138,7 +138,7 @@ enum Contents {
     Update(Box<WrappedUpdate>),
 }
 
-/// An ordinary envelope of which all is known but whether its signature is good, and its creator may write.
+/// An ordinary envelope that has passed all checks but its signature and the Writers policy.
 struct Ordinary {
     /// One configuration for all checks, whatever comes into force meanwhile.
     config: Arc<ChannelConfig>,
@@ -227,7 +227,7 @@ impl Ordinary {
     }
 }
 
-/// Taken on a disk that is nearly full as well: it may be what makes room.
+/// Accepted even when the disk is nearly full: an update may be what frees space.
 const CONFIG_UPDATE: Option<i32> = Some(HeaderType::ConfigUpdate as i32);
 
 fn reject_unreadable(error: EnvelopeError) -> Refusal {

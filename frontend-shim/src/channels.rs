@@ -1,8 +1,8 @@
 //! The channels this process serves: configuration, ledger and state of each.
 //!
-//! Found by name for every envelope and every Deliver request, so finding takes no lock. One thread makes all ledgers
-//! durable in turn: a block that was served is at most one interval away from the disk, and can be had again from the
-//! nodes' decisions until then.
+//! Every envelope and Deliver request looks its channel up by name, so lookups take no lock. One thread syncs all
+//! ledgers in turn. A served block is durable at most one interval later; until then it can be recovered from the
+//! nodes' decisions.
 
 mod config_difference;
 mod governed;
@@ -40,7 +40,7 @@ pub struct Channels {
 #[derive(Debug, Default)]
 struct Registry {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<Channel>>>,
-    // Taken by whoever changes the map; readers never wait.
+    // Held while the map is changed; readers never wait.
     change: Mutex<()>,
     /// Grows whenever a channel comes, goes, or has another configuration.
     revision: watch::Sender<u64>,
@@ -49,20 +49,20 @@ struct Registry {
     room: Room,
 }
 
-/// A ledger that could not be made durable: nobody knows what is on the disk.
+/// A ledger that could not be made durable: the content of its disk is unknown.
 #[derive(Clone, Debug)]
 pub struct UnsyncedLedger {
-    /// Of which channel.
+    /// The channel whose ledger failed.
     pub channel: ChannelId,
-    /// Why.
+    /// The error of the sync.
     pub error: Arc<LedgerError>,
 }
 
-/// One channel.
+/// A served channel with its configuration, ledger and state.
 pub struct Channel {
     id: ChannelId,
     config: ArcSwap<ChannelConfig>,
-    /// The config sequence in force, for whoever waits for the next one.
+    /// The config sequence in force, for tasks that wait for the next one.
     sequence: watch::Sender<u64>,
     ledger: Arc<Ledger>,
     state: watch::Sender<ChannelState>,
@@ -70,7 +70,7 @@ pub struct Channel {
     level: ChannelLevel,
     tentative: TentativeBlocks,
     traffic: ChannelTraffic,
-    /// Of the registry.
+    /// Shared with the registry.
     revision: watch::Sender<u64>,
     room: Room,
 }
@@ -82,8 +82,8 @@ pub enum ChannelState {
     Opening,
     /// Blocks are served and envelopes are taken.
     Open,
-    /// Something is wrong behind this channel, so its newest blocks may be missing here. Only readers that ask for the
-    /// best effort are served (contract §1.4).
+    /// The channel's ordering or storage has failed, so its newest blocks may be missing here. Only readers that ask
+    /// for the best effort are served (docs/fabric-contract.md#deliver).
     Errored,
     /// The channel was removed: every stream ends.
     Closed,
@@ -197,8 +197,8 @@ impl Channels {
         *self.registry.revision.borrow()
     }
 
-    /// Follows a number that grows whenever a channel was added or removed, or has come to have another configuration.
-    /// What was read after a look at the number holds until the number is another one.
+    /// Subscribes to a number that grows whenever a channel is added, removed or reconfigured. State that is read after
+    /// the number stays valid until the number changes.
     #[must_use]
     pub fn watch_revision(&self) -> watch::Receiver<u64> {
         self.registry.revision.subscribe()
@@ -210,7 +210,7 @@ impl Channels {
         let found = unsynced.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         match found {
             Some(found) => found,
-            // This process keeps the sender as long as it asks.
+            // `self` keeps the sender alive.
             None => std::future::pending().await,
         }
     }
@@ -241,7 +241,7 @@ impl Channel {
         &self.level
     }
 
-    /// Its name.
+    /// The channel's name in envelopes.
     #[must_use]
     pub fn id(&self) -> &ChannelId {
         &self.id
@@ -253,8 +253,8 @@ impl Channel {
         self.config.load_full()
     }
 
-    /// Puts the configuration of a newer config block in force, for every envelope that is judged from now on. One that is
-    /// older than the present one changes nothing.
+    /// Puts the configuration of a newer config block in force, for every envelope that is validated from now on. One
+    /// that is older than the present one changes nothing.
     pub fn install_config(&self, config: impl Into<Arc<ChannelConfig>>) {
         let next = config.into();
         let current = self.config.rcu(|current| {
@@ -275,7 +275,7 @@ impl Channel {
         });
     }
 
-    /// Follows the sequence of [`Channel::config`].
+    /// Subscribes to the sequence of [`Channel::config`].
     #[must_use]
     pub fn watch_sequence(&self) -> watch::Receiver<u64> {
         self.sequence.subscribe()
@@ -287,30 +287,30 @@ impl Channel {
         &self.tentative
     }
 
-    /// How far the configuration in force is known to have come.
+    /// Which config blocks are known to be in force.
     pub(crate) const fn governed(&self) -> &Governed {
         &self.governed
     }
 
-    /// What its clients did.
+    /// The metrics of its clients' requests.
     #[must_use]
     pub const fn traffic(&self) -> &ChannelTraffic {
         &self.traffic
     }
 
-    /// Its blocks.
+    /// The ledger that stores its blocks.
     #[must_use]
     pub fn ledger(&self) -> &Arc<Ledger> {
         &self.ledger
     }
 
-    /// What it can do now.
+    /// Whether it serves blocks and takes envelopes now.
     #[must_use]
     pub fn state(&self) -> ChannelState {
         *self.state.borrow()
     }
 
-    /// Follows [`Channel::state`].
+    /// Subscribes to [`Channel::state`].
     #[must_use]
     pub fn watch_state(&self) -> watch::Receiver<ChannelState> {
         self.state.subscribe()

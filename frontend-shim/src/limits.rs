@@ -1,58 +1,66 @@
-//! Every bound of the client side of the frontend, in one place: what one client, one stream, one channel may hold.
+//! The bounds of the frontend's client side.
 //!
-//! Bounds are in bytes where bytes are what hurts. A bound that is reached slows down, or refuses, the one who reached
-//! it and nobody else.
+//! Bounds are in bytes where memory is the concern. A bound slows down or refuses only the client that reaches it.
 
 use std::time::Duration;
 
 // The first release had the bounds of ledgers here.
 pub use block_store::limits::*;
 
-/// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client (contract §1.2).
+/// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client
+/// (docs/fabric-contract.md#transport).
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
-/// Envelopes up to this length are taken whatever the channels allow, so that their clients are told what is wrong in the usual words. Longer ones
-/// only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
+/// Envelopes up to this length are taken whatever the channels allow, so that their clients get the usual error texts.
+/// Longer ones only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
 pub(crate) const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 
-/// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left out when it is ordered.
+/// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left
+/// out when it is ordered.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// Longest health check: the name of a service.
 pub(crate) const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
-/// Bytes of long messages that are under way, over all clients: announced and not whole, or not judged yet. Each has room for all of it. Clients of one host
-/// have half. Of envelopes of 10 MB that is 25 at a time; the nodes acknowledge 6 at a time.
+/// Bytes of long messages that are under way, over all clients: announced and not whole, or not validated yet. Each
+/// reserves its whole length. Clients of one host have half. Of envelopes of 10 MB that is 25 at a time; the nodes
+/// acknowledge 6 at a time.
 pub(crate) const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The same for messages up to [`MESSAGE_STEP_BYTES`].
 pub(crate) const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot take it.
+/// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot
+/// take it.
 pub(crate) const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What has come of messages that wait for such room, [`STREAM_WINDOW_BYTES`] of each at most. More are refused.
+/// The received bytes of messages that wait for room, at most [`STREAM_WINDOW_BYTES`] of each. Further messages are
+/// refused.
 pub(crate) const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// The same for one connection. What waits is not read and fills the connection's window, through which the messages that have room must still come.
+/// The same for one connection. What waits is not read and fills the connection's window, through which the messages
+/// that have room must still come.
 pub(crate) const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
-/// A message goes on if so many bytes of it arrive, or a sixteenth.
+/// A message makes progress when this many bytes arrive, or a sixteenth of it if that is more.
 pub(crate) const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 
-/// How long a message may stand still: 10 MB may take a quarter of an hour.
+/// How long a message may stall: 10 MB may take a quarter of an hour.
 pub(crate) const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same when others need its room: 10 MB may take more than two minutes.
 pub(crate) const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
-/// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for each transaction.
+/// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for
+/// each transaction.
 pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
-/// Client connections that a process has open at a time, if it may open twice as many files. Idle ones give way to new ones.
+/// Client connections that a process has open at a time, if it may open twice as many files. Idle ones are evicted for
+/// new ones.
 pub const CONNECTIONS_MAX: usize = 8_192;
 
-/// Streams that a process serves at a time, half of them for one host; further ones are told to go elsewhere. Each costs about ten kilobytes.
+/// Streams that a process serves at a time, half of them for one host; further ones are refused as unavailable. Each
+/// costs about ten kilobytes.
 pub const STREAMS_MAX: usize = 100_000;
 
 /// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
@@ -75,33 +83,33 @@ pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 /// Blocks that are being read from the disk for Deliver streams at a time.
 pub(crate) const DELIVER_READS_MAX: usize = 4;
 
-/// Longest Deliver request. It is kept as long as it is served, to be judged again; those of Fabric's clients have a few
-/// thousand bytes.
+/// Longest Deliver request. It is kept as long as it is served, to be validated again; those of Fabric's clients have a
+/// few thousand bytes.
 pub(crate) const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Envelopes of one Broadcast stream that wait for their answer; with so many the stream is not read.
 pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 
-/// Bytes of envelopes that are being judged or wait for it, over all streams; with so many no stream is read.
+/// Bytes of envelopes that are being validated or wait for it, over all streams; with so many no stream is read.
 pub(crate) const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Envelopes from this length on are judged apart from the others. Endorsed transactions have some thousand bytes.
+/// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.
 pub(crate) const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
 /// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
 pub(crate) const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// What an envelope costs of that besides its own bytes, so that many tiny ones are bounded too.
+/// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
 pub(crate) const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
-/// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were wrapped
-/// into. Further ones are refused.
+/// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were
+/// wrapped into. Further ones are refused.
 pub const UPDATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What an update costs of that besides its own bytes.
+/// Bytes charged for each update besides its own.
 pub(crate) const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 
-/// How long an update is followed after it was taken.
+/// How long an update is tracked after it was taken.
 pub(crate) const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// How often an update that was overtaken is offered to nodes that are out of reach, and how long after each time.
@@ -112,14 +120,14 @@ pub(crate) const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.
 pub(crate) const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a connection may be idle before the server asks whether the client is still there.
+/// How long a connection may be idle before the server pings the client.
 pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// How long the client has to answer that.
+/// How long the client has to answer a ping.
 pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Greatest distance of a Deliver request's timestamp from the clock here, unless the operator says otherwise
-/// (contract §1.4).
+/// (docs/fabric-contract.md#deliver).
 pub(crate) const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Channels of one process.
@@ -130,6 +138,6 @@ pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
 // A host has room for the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
-// A block that was stored must be deliverable, whatever its signatures weigh: the head of its message is 16 bytes at
-// most.
+// A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes
+// at most.
 const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! A frontend as a process of its own, with the parts that a node shares: its log and its status report.
+//! The standalone frontend process. A node reuses its log and its status report.
 
 pub mod config;
 mod group_frontends;

@@ -1,4 +1,4 @@
-//! This release among others: what it notes in a data folder, what it says on a link, and what it leaves to a later one.
+//! Compatibility with other releases, on disk and on links.
 
 mod notice;
 mod stamp;
@@ -15,7 +15,7 @@ pub use stamp::Stamp;
 /// The version of the workspace.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Is this error, or one of its causes, that a later release has written something?
+/// True if this error, or one of its causes, is about a format of a later release.
 #[must_use]
 pub fn is_unknown_format(error: &(dyn Error + 'static)) -> bool {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);

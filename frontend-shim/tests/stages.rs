@@ -1,5 +1,5 @@
-//! What each stage costs, as this process tells it with every visit timed. Each test uses stages of its own, for the table is one for
-//! the process.
+//! What each stage costs, as this process tells it with every visit timed. Each test uses stages of its own, for the
+//! table is one for the process.
 #![allow(clippy::unwrap_used)]
 
 mod spinning;

@@ -23,8 +23,9 @@ fn few_visits_are_timed_and_stand_for_all_of_them() {
     for (stage, each) in [(Stage::Admission, short), (Stage::VerifyClient, long), (Stage::Relay, long)] {
         let told = report.stages.iter().find(|told| told.stage == stage.name()).unwrap();
         assert_eq!(told.entries, u64::from(VISITS), "each is counted");
-        // Some 500 of each are timed, so by chance alone the estimate is 5 % off. A busy machine charges milliseconds to whoever
-        // runs, and they count 16 times if a visit is timed then. With a wrong weight all would be off by 16.
+        // Some 500 of each are timed, so by chance alone the estimate is 5 % off. A busy machine charges milliseconds
+        // to whoever runs, and they count 16 times if a visit is timed then. With a wrong weight all would be off by
+        // 16.
         let ratio = told.processor_ns as f64 / (each * VISITS).as_nanos() as f64;
         assert!((0.4..4.0).contains(&ratio), "{}: {ratio}", stage.name());
     }

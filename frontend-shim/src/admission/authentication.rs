@@ -1,7 +1,8 @@
-//! What is asked of the time in what clients send: Fabric's `General.Authentication` (contract §1.4, §2.1).
+//! The time checks on client messages: Fabric's `General.Authentication` (docs/fabric-contract.md#deliver,
+//! docs/fabric-contract.md#filters).
 //!
-//! Nothing on the client side looks at the system's clock by itself, so that a test can let a certificate expire between
-//! two blocks.
+//! The client side reads the time only through a [`Clock`], so that a test can let a certificate expire between two
+//! blocks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::limits::TIMESTAMP_WINDOW;
 
-/// How strictly the times in requests and certificates are taken.
+/// How strictly the times in requests and certificates are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Authentication {
     /// Greatest distance of a Deliver request's timestamp from the clock here.
@@ -25,7 +26,7 @@ impl Default for Authentication {
     }
 }
 
-/// Says what time it is. Clones are one clock.
+/// A source of the time. Clones share it.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> SystemTime + Send + Sync>);
 
@@ -36,13 +37,13 @@ impl Clock {
         Self::new(SystemTime::now)
     }
 
-    /// A clock that shows what this says.
+    /// A clock that calls `now` for the time.
     #[must_use]
     pub fn new(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self(Arc::new(now))
     }
 
-    /// The time.
+    /// Reads the current time.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         (self.0)()
@@ -55,7 +56,7 @@ impl fmt::Debug for Clock {
     }
 }
 
-/// The rules with the clock they go by.
+/// The time checks with their clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Timing {
     pub(crate) authentication: Authentication,
@@ -74,23 +75,23 @@ impl Default for Timing {
     }
 }
 
-/// The time one message is judged at.
+/// The time one message is validated at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// What time it is.
+    /// The reading of the clock.
     pub now: SystemTime,
-    /// Are certificates looked at for whether they have expired?
+    /// Whether expired certificates are refused.
     pub checks_expiry: bool,
 }
 
 impl Moment {
-    /// This time, by which certificates may have expired.
+    /// This time, with checks of expiry.
     #[must_use]
     pub const fn at(now: SystemTime) -> Self {
         Self { now, checks_expiry: true }
     }
 
-    /// Seconds since 1970. A clock before that is taken for one at its beginning.
+    /// Seconds since 1970. A clock before that gives 0.
     #[must_use]
     pub fn unix_s(self) -> i64 {
         let since = self.now.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -103,8 +104,8 @@ impl Moment {
         self.checks_expiry.then(|| self.unix_s())
     }
 
-    /// Has a certificate expired that is valid up to and including this second? As Fabric's Deliver counts, not a
-    /// moment earlier.
+    /// True if a certificate that is valid through `end_unix_s` has expired. As in Fabric's Deliver, it is still valid
+    /// at exactly that time.
     #[must_use]
     pub fn is_after(self, end_unix_s: i64) -> bool {
         let Ok(end) = u64::try_from(end_unix_s) else { return self.checks_expiry };

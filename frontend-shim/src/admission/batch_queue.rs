@@ -1,6 +1,6 @@
-//! Work of one kind that costs less when several pieces of it are done at once.
+//! A queue of work that is cheaper in batches.
 //!
-//! Nobody waits for company. What comes while the threads are busy gathers, and whoever is free next takes its share of it together.
+//! Items are batched only while all workers are busy; an idle worker takes one at once.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::admission::pool::ValidationPool;
 
-/// What waits for the threads of a pool. Clones share it. It is as long as the room in the pool lets it become.
+/// The items that wait for a pool's threads. Clones share them. The pool's permits bound their number.
 pub(crate) struct BatchQueue<I, O> {
     pool: ValidationPool,
     waiting: Arc<Mutex<Waiting<I, O>>>,
@@ -19,25 +19,24 @@ pub(crate) struct BatchQueue<I, O> {
 
 struct Waiting<I, O> {
     items: VecDeque<Item<I, O>>,
-    /// Jobs in the pool that will come for them, at most one for each thread.
+    /// Jobs in the pool that drain the queue, at most one for each thread.
     jobs: usize,
 }
 
 struct Item<I, O> {
     input: I,
-    /// Given back when the piece is done.
+    /// Released when the item is done.
     _room: OwnedSemaphorePermit,
     done: oneshot::Sender<O>,
 }
 
 impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
-    /// Nothing waits yet.
     pub(crate) fn new(pool: ValidationPool) -> Self {
         Self { pool, waiting: Arc::new(Mutex::new(Waiting { items: VecDeque::new(), jobs: 0 })) }
     }
 
-    /// Has this done by `work`, which is to do the same for each piece, whoever brings it, and to keep their order. `None` if it panicked over
-    /// this piece. It is done whether or not anybody waits for it.
+    /// Queues an item for `work`, and gives `None` if that panicked on it. All callers must pass equivalent `work` that
+    /// keeps the order of its items. The item is processed even if the future is dropped.
     pub(crate) fn run(
         &self,
         room: OwnedSemaphorePermit,
@@ -54,7 +53,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         Box::pin(async move { result.await.ok() })
     }
 
-    /// Puts a piece behind the others. Says if there is a thread that no job has been started for.
+    /// Queues an item. Returns whether another job should start, because a thread has none.
     fn wait(&self, item: Item<I, O>) -> bool {
         let mut waiting = self.lock();
         waiting.items.push_back(item);
@@ -68,21 +67,21 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         pool.spawn(move || {
             run_batch(self.take_batch(), &work);
             if self.has_more() {
-                // Behind what else the threads have to do.
+                // Queues behind the pool's other jobs.
                 self.start_job(work);
             }
         });
     }
 
-    /// Nothing, if another job has taken the last.
+    /// This job's share of the items; empty if another job has taken the last.
     fn take_batch(&self) -> Vec<Item<I, O>> {
         let mut waiting = self.lock();
-        // The job that asks is one of them.
+        // `jobs` includes this one, so it is not 0.
         let share = waiting.items.len().div_ceil(waiting.jobs).min(BATCH_MAX);
         waiting.items.drain(..share).collect()
     }
 
-    /// Ends a job if nothing waits.
+    /// Whether items wait. If not, the job counts as ended.
     fn has_more(&self) -> bool {
         let mut waiting = self.lock();
         let has_more = !waiting.items.is_empty();
@@ -107,7 +106,7 @@ fn run_batch<I: Clone, O>(items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O
         }
         return;
     }
-    // One of them must not cost the others their results: each on its own.
+    // One item's panic must not lose the others' results, so each is retried alone.
     for item in items {
         if let Some(result) = unless_it_panics(|| work(vec![item.input.clone()]).pop()).flatten() {
             item.finish(result);
@@ -117,7 +116,7 @@ fn run_batch<I: Clone, O>(items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O
 
 impl<I, O> Item<I, O> {
     fn finish(self, result: O) {
-        // Who has gone does not want to know.
+        // The caller may have gone.
         let _ = self.done.send(result);
     }
 }
@@ -132,7 +131,7 @@ impl<I, O> Clone for BatchQueue<I, O> {
     }
 }
 
-/// More at once save little, and the first of them would wait longer for its answer.
+/// Larger batches save little, and delay the answer to their first item.
 const BATCH_MAX: usize = 16;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Configuration updates at the door: judged against the configuration in force, and wrapped into the CONFIG envelope
-//! that is ordered in their place (contract §2.2).
+//! Turns a valid configuration update into the CONFIG envelope that is ordered in its place
+//! (docs/fabric-contract.md#config-transactions).
 //!
 //! ```text
 //! initial checks      the filters, on the envelope as it came
@@ -8,8 +8,8 @@
 //! final checks        the filters, on the CONFIG envelope: our identity may write, and it is not too large
 //! ```
 //!
-//! Beginnings of texts are Fabric's; what follows names the element and who has to sign. Fabric makes its maintenance
-//! checks after the final ones; which of two reasons an administrator reads first is the only difference.
+//! The texts begin like Fabric's; the rest names the element and the required signers. Fabric makes its maintenance
+//! checks after the final ones, which only changes which of two reasons an administrator sees first.
 
 use std::sync::Arc;
 
@@ -31,13 +31,13 @@ use crate::channels::ChannelLevel;
 /// An update that may be ordered.
 #[derive(Clone, Debug)]
 pub struct WrappedUpdate {
-    /// The config sequence that it leads on from.
+    /// The config sequence that it applies to.
     pub sequence: u64,
     /// The CONFIG envelope, canonical.
     pub config: Bytes,
     /// The CONFIG_UPDATE envelope as its submitter sent it.
     pub update: Envelope,
-    /// Who submitted it, for the log.
+    /// The submitter's identity, for the log.
     pub submitter: String,
     /// What it changes, for the log.
     pub changes: String,
@@ -46,14 +46,14 @@ pub struct WrappedUpdate {
 }
 
 impl WrappedUpdate {
-    /// What is asked of the cluster.
+    /// The order for the cluster.
     #[must_use]
     pub fn order(&self) -> Order {
         Order::Config { sequence: self.sequence, envelope: self.config.clone() }
     }
 }
 
-/// Judges an update under this configuration at this time and at level 1, and wraps its result.
+/// Validates an update under this configuration at this time and at level 1, and wraps its result.
 ///
 /// # Errors
 /// The answer for the client.
@@ -107,7 +107,7 @@ pub(crate) fn wrap_update_at(
     })
 }
 
-/// Fabric's orderer makes these on what it has signed itself.
+/// The final checks, which Fabric's orderer also runs on the envelope that it signed.
 fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Result<(), Refusal> {
     let envelope = Envelope::decode(wrapped.clone())
         .map_err(|error| Refusal::new(Status::InternalServerError, format!("{FINAL_CHECKS}{error}")))?;
@@ -128,7 +128,7 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
     Ok(())
 }
 
-/// Fabric says by the beginning of its text where an update failed.
+/// The beginning of Fabric's text shows at which stage an update failed.
 fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refusal {
     let stage = match error {
         ChangeError::Update(error) => format!("{}: ", error.step()),

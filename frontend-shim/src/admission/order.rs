@@ -1,4 +1,4 @@
-//! What a frontend asks of the cluster, and what can come of it.
+//! The interface through which admitted envelopes reach the cluster.
 
 use std::sync::Arc;
 
@@ -8,34 +8,34 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use futures::future::BoxFuture;
 
-/// The way of what is admitted into the cluster.
+/// Submits admitted envelopes to the cluster.
 pub trait Submit: Send + Sync {
     /// Submits an order for `channel`. The future is done when enough nodes hold it durably that it cannot be lost, or
-    /// when that failed. Must not block; what happens to the order may not depend on the future being polled to its end.
+    /// when that failed. Must not block; what happens to the order may not depend on the future being polled to its
+    /// end.
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>>;
 
-    /// Asks whether enough of the consenters of `next`, which are others than now, are in reach to go on with `channel`.
-    /// That is for whoever admits an update: nodes never ask it when its turn comes, because they could not all come to the
-    /// same answer.
+    /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks
+    /// this: at ordering, the nodes could come to different answers.
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let _ = (channel, next);
         Box::pin(std::future::ready(Ok(())))
     }
 }
 
-/// What is asked of the cluster.
+/// An admitted envelope that the cluster is to order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// To order an ordinary envelope.
+    /// An ordinary envelope for the next block.
     Envelope {
         /// The config sequence under which it was admitted.
         sequence: u64,
         /// In canonical form.
         envelope: Bytes,
     },
-    /// To put the next configuration in force.
+    /// A change to the next configuration.
     Config {
-        /// The config sequence that it leads on from.
+        /// The config sequence that it applies to.
         sequence: u64,
         /// A CONFIG envelope in canonical form.
         envelope: Bytes,
@@ -43,7 +43,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// The envelope.
+    /// The canonical bytes of the envelope.
     #[must_use]
     pub const fn envelope(&self) -> &Bytes {
         match self {
@@ -51,7 +51,7 @@ impl Order {
         }
     }
 
-    /// The config sequence that it rests on.
+    /// The config sequence under which it was validated.
     #[must_use]
     pub const fn sequence(&self) -> u64 {
         match self {
@@ -69,7 +69,7 @@ pub enum SubmitError {
     /// Not connected to enough nodes that order this channel.
     #[error("not connected to enough nodes of this channel")]
     NotOpen,
-    /// Nobody knows in time; the envelope may still be ordered.
+    /// No confirmation came in time; the envelope may still be ordered.
     #[error("the ordering service did not confirm the message in time")]
     TimedOut,
     /// This process is shutting down.

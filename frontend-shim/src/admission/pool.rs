@@ -1,8 +1,9 @@
-//! Threads that judge what clients send: a signature costs ten to a hundred microseconds of processor time, which the threads that
-//! serve sockets must not spend.
+//! The threads that validate client messages.
 //!
-//! Bounded in bytes over all streams: whoever finds no room is not read on, which is how pressure reaches the client. Long messages have a pool of
-//! their own, so that nobody waits behind the seconds that some of them cost.
+//! A signature costs ten to a hundred microseconds, which the threads that serve sockets must not spend.
+//!
+//! The pool is bounded in bytes over all streams. A stream that finds no room is not read, which gives backpressure.
+//! Long messages have their own pool, because some of them take seconds.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::limits::{VALIDATION_BYTES_MAX, VALIDATION_LONG_BYTES_MAX, VALIDATION_
 /// A fixed set of threads. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidationPool {
-    /// Absent if the system gives no threads: envelopes are then judged where they are read.
+    /// Absent if the system gives no threads: envelopes are then validated where they are read.
     threads: Option<Arc<WorkThreads>>,
     room: Arc<Semaphore>,
     bytes_max: usize,
@@ -27,7 +28,7 @@ impl ValidationPool {
         Self::start_with("admission", processors(), VALIDATION_BYTES_MAX)
     }
 
-    /// Starts those for long ones, which leave half of the processors to the others.
+    /// Starts the threads for long messages, which leave half of the processors free.
     pub(crate) fn start_for_long() -> Self {
         Self::start_with("admission-long", processors().div_ceil(2), VALIDATION_LONG_BYTES_MAX)
     }
@@ -40,18 +41,18 @@ impl ValidationPool {
         Self { threads, room: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// The room that so many bytes take, if nobody waits for it.
+    /// Reserves room for a message, if it is free now.
     pub(crate) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.room.clone().try_acquire_many_owned(self.cost(bytes)).ok()
     }
 
-    /// Waits for the room that so many bytes take. `None` never comes: nobody closes the pool. Not to be held by who then waits for a client: the
-    /// room may be granted while nobody looks.
+    /// Waits for room for a message. Never `None`, since the semaphore is never closed. Do not keep this future across
+    /// a wait for a client: the room may be granted while it is not polled.
     pub(crate) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.room.clone().acquire_many_owned(self.cost(bytes)).await.ok()
     }
 
-    /// What a message of so many bytes takes of the room. One above the whole bound takes all of it.
+    /// The permits that a message needs. One above the whole bound takes all.
     fn cost(&self, bytes: usize) -> u32 {
         const { assert!(VALIDATION_BYTES_MAX < VALIDATION_LONG_BYTES_MAX && VALIDATION_LONG_BYTES_MAX <= u32::MAX as usize) };
         bytes.saturating_add(VALIDATION_OVERHEAD_BYTES).min(self.bytes_max) as u32
@@ -62,7 +63,7 @@ impl ValidationPool {
         self.threads.as_ref().map_or(0, |threads| threads.count())
     }
 
-    /// Has a job done by one of them, or does it here if there is none.
+    /// Runs a job on the pool, or inline if the pool has no threads.
     pub(crate) fn spawn(&self, job: impl FnOnce() + Send + 'static) {
         match &self.threads {
             Some(threads) => threads.spawn(job),
@@ -70,8 +71,8 @@ impl ValidationPool {
         }
     }
 
-    /// Runs a job, and gives the room back when it is done. `None` if it panicked. The job runs whether or not anybody
-    /// waits for it.
+    /// Runs a job, and gives the room back when it is done. `None` if it panicked. The job runs even if the future is
+    /// dropped.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         room: OwnedSemaphorePermit,
@@ -80,7 +81,7 @@ impl ValidationPool {
         let (done, result) = oneshot::channel();
         self.spawn(move || {
             let _room = room;
-            // A client that has gone does not want to know.
+            // The client may have gone.
             let _ = done.send(job());
         });
         Box::pin(async move { result.await.ok() })

@@ -1,11 +1,12 @@
-//! Configuration updates on their way: a CONFIG that another one has overtaken is wrapped again.
+//! Resubmits configuration updates that another update has overtaken.
 //!
-//! A CONFIG envelope leads on from one config sequence and no other. If another configuration comes into force first, the
-//! nodes leave ours out, although its submitter was told that it is taken; so whoever wrapped it follows it. As soon as a
-//! new configuration is in force without it, its original update is judged anew: what is still good is submitted again,
-//! what is not is dropped with one line that says who, what and why. Bounded in updates and bytes, and in time. Nothing of
-//! it is kept on disk: after a restart its submitter has to look whether the update has come into force, as after any
-//! orderer's. Contract §2.6.
+//! A CONFIG envelope applies to exactly one config sequence. If another configuration comes into force first, the nodes
+//! skip the envelope, although its submitter was told SUCCESS. So the frontend that wrapped it tracks it, and validates
+//! the original update again under each new configuration. A valid update is resubmitted; an invalid one is dropped,
+//! with a log line that names submitter, changes and reason (docs/fabric-contract.md#validation-at-ordering).
+//!
+//! Tracking is bounded in updates, bytes and time. Nothing is stored on disk: after a restart the submitter must check
+//! whether the update is in force, as with any orderer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,14 +30,14 @@ use crate::limits::{
     UPDATE_ATTEMPTS_MAX, UPDATE_OVERHEAD_BYTES, UPDATE_RETRY_AFTER, UPDATE_TRACKED_MAX, UPDATES_BYTES_MAX,
 };
 
-/// Submits wrapped updates and follows them. Clones share the bound.
+/// Submits wrapped updates and tracks them. Clones share the bound.
 #[derive(Clone)]
 pub(crate) struct UpdateTracker {
     submit: Arc<dyn Submit>,
     room: Arc<Semaphore>,
 }
 
-/// An update that is followed until it is in force, or is not going to be.
+/// An update that is tracked until it is in force, or is not going to be.
 struct Tracked {
     channel: Arc<Channel>,
     submit: Arc<dyn Submit>,
@@ -53,9 +54,9 @@ enum Fate {
     InForce,
     /// The ledger does not hold the newest configuration yet.
     NotKnownYet,
-    /// Another one came first, and it still can be.
+    /// Another update came first, and this one is still valid.
     Overtaken(Box<WrappedUpdate>),
-    /// Another one came first, and now it cannot.
+    /// Another update came first and made this one invalid.
     Refused(Refusal),
 }
 
@@ -64,7 +65,7 @@ impl UpdateTracker {
         Self { submit, room: Arc::new(Semaphore::new(UPDATES_BYTES_MAX)) }
     }
 
-    /// Submits an update, and follows it from then on if it is taken, whether or not its client waits for the answer.
+    /// Submits an update, and tracks it from then on if it is taken, whether or not its client waits for the answer.
     pub(crate) fn submit(
         &self,
         channel: Arc<Channel>,
@@ -84,7 +85,7 @@ impl UpdateTracker {
         tokio::spawn(async move {
             let result = tracked.submit_first().await;
             let is_taken = result.is_ok();
-            // A client that has gone does not want to know.
+            // The client may have gone.
             let _ = done.send(result);
             if is_taken {
                 tracked.follow().await;
@@ -102,7 +103,7 @@ impl Tracked {
         self.submit.submit(self.channel.id(), self.update.order())
     }
 
-    /// Other consenters have to be there before a channel is given to them.
+    /// New consenters must be reachable before a channel moves to them.
     async fn submit_first(&self) -> Result<(), SubmitError> {
         if let Some(next) = &self.update.moves_to {
             self.submit.check_move(self.channel.id(), Arc::clone(next)).await?;
@@ -110,7 +111,7 @@ impl Tracked {
         self.submit().await
     }
 
-    /// Until the update is in force, refused, given up, or its channel is gone.
+    /// Runs until the update is in force, refused or given up, or its channel is gone.
     async fn follow(mut self) {
         let mut sequences = self.channel.watch_sequence();
         let mut states = self.channel.watch_state();
@@ -143,7 +144,7 @@ impl Tracked {
         }
     }
 
-    /// Reads the ledger and evaluates the update, which takes longer than a task may. `None` if that panicked.
+    /// Reads the ledger and evaluates the update, which is too slow for an async task. `None` if that panicked.
     async fn look_again(self) -> Option<(Self, Fate)> {
         let looking = tokio::task::spawn_blocking(move || {
             let fate = fate(&self.channel, &self.update, &self.signer, &self.timing);
@@ -152,7 +153,7 @@ impl Tracked {
         looking.await.ok()
     }
 
-    /// What was promised to a client is not dropped because the nodes are out of reach for a moment.
+    /// Retries, so that a short outage of the nodes does not drop an acknowledged update.
     async fn submit_again(&self) -> Result<(), SubmitError> {
         let mut attempt = 1;
         loop {
@@ -195,8 +196,8 @@ fn fate(channel: &Channel, update: &WrappedUpdate, signer: &Signer, timing: &Tim
     }
 }
 
-/// Looks through the config blocks after the sequence that the update led on from, the newest first. `None` if the ledger
-/// does not hold the configuration in force yet, or cannot be read.
+/// Looks through the config blocks after the sequence that the update applies to, the newest first. `None` if the
+/// ledger does not hold the configuration in force yet, or cannot be read.
 fn is_ordered(ledger: &Ledger, update: &WrappedUpdate, in_force: u64) -> Option<bool> {
     let newest = ledger.height().checked_sub(1)?;
     let mut number = last_config_index(&read(ledger, newest)?).ok()?;
@@ -205,7 +206,7 @@ fn is_ordered(ledger: &Ledger, update: &WrappedUpdate, in_force: u64) -> Option<
         return None;
     }
     while content.config.as_ref()?.sequence > update.sequence {
-        // Whoever wrapped it: the update counts, not the envelope around it.
+        // Compares the update, not its envelope: another frontend may have wrapped it.
         if content.last_update.as_ref().is_some_and(|ordered| ordered.payload == *update.update.payload()) {
             return Some(true);
         }

@@ -1,13 +1,13 @@
-//! An amount that all clients share: so much for all together, and half of it for those of one host, so that no host can take the part of the others.
+//! A quota that all clients share, of which one host may take half.
 //!
-//! Half is far above what one gateway or one network behind a proxy brings. Clients on Unix sockets are of this machine and have
-//! no bound of their own.
+//! So no host can starve the others. Half is far above what one gateway or one network behind a proxy needs. Clients on
+//! Unix sockets are local and have no bound of their own.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Where a client is. One network has 2^64 addresses of IPv6, which count as one host.
+/// A client's host. The 2^64 addresses of an IPv6 network count as one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Host {
     /// At the other end of a Unix socket, or of something without an address.
@@ -16,7 +16,7 @@ pub(crate) enum Host {
 }
 
 impl Host {
-    /// Reads what a listener calls its client.
+    /// Parses the address that a listener gives for its client.
     pub(crate) fn of(address: &str) -> Self {
         match address.parse::<SocketAddr>().map(|address| address.ip().to_canonical()) {
             Ok(IpAddr::V6(ip)) => Self::At(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
@@ -26,7 +26,6 @@ impl Host {
     }
 }
 
-/// What is shared.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     total_max: usize,
@@ -39,7 +38,7 @@ struct Taken {
     by_host: BTreeMap<Host, usize>,
 }
 
-/// A part that somebody has; dropping gives it back.
+/// A part of the quota; dropping releases it.
 #[derive(Debug)]
 pub(crate) struct Share {
     allowance: Arc<Allowance>,
@@ -47,7 +46,7 @@ pub(crate) struct Share {
     amount: usize,
 }
 
-/// Why there is no part to be had: what all have together, or those of one host, is too much.
+/// Which bound is reached: the total, or that of one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lack {
     OfAll,
@@ -59,10 +58,10 @@ impl Allowance {
         Arc::new(Self { total_max, taken: Mutex::default() })
     }
 
-    /// Takes a part.
+    /// Takes `amount` for a host.
     ///
     /// # Errors
-    /// There is not so much left; says whose parts are in the way.
+    /// Too little is left, in total or for this host.
     pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, Lack> {
         let mut taken = self.lock();
         let of_host = taken.by_host.get(&host).copied().unwrap_or(0);
@@ -85,14 +84,14 @@ impl Allowance {
 }
 
 impl Share {
-    /// Would it help against this lack to give this part back?
+    /// Whether releasing this share would relieve the lack.
     pub(crate) fn is_in_the_way(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }
 }
 
 impl Lack {
-    /// Would it help if this host had less?
+    /// Whether this host's shares count towards the lack.
     pub(crate) fn concerns(self, host: Host) -> bool {
         self == Self::OfAll || self == Self::OfHost(host)
     }

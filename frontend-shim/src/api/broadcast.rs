@@ -1,14 +1,16 @@
-//! One Broadcast stream: envelopes in, one answer for each, in order (contract §1.3).
+//! One Broadcast stream: envelopes in, one answer for each, in order (docs/fabric-contract.md#broadcast).
 //!
 //! ```text
-//! read -> wait for room -> judged by a pool, many at a time -> submitted in their order -> answered in their order
+//! read -> wait for room -> validated by a pool, in batches -> submitted in their order -> answered in their order
 //! ```
 //!
-//! When the bound on envelopes without an answer is reached, when the pool has no room, or when the client does not read
-//! its answers, the stream is not read any more. Who waits for room is judged as soon as it is granted, whether or not the client
-//! takes answers meanwhile, so no client keeps what others need. The first answer other than SUCCESS ends the stream: nothing behind a
-//! refused envelope is submitted, but envelopes that were submitted before the failure of an earlier one became known may
-//! still be ordered. So an envelope without an answer is in an unknown state, as it is whenever a connection breaks.
+//! The stream is not read while too many envelopes await their answer, the pool has no room, or the client does not
+//! read its answers. An envelope that waits for room is validated as soon as it gets it, even if the client reads no
+//! answers, so no client can hold room that others need.
+//!
+//! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes
+//! that were submitted before an earlier one's failure became known may still be ordered. So the fate of an unanswered
+//! envelope is unknown, as after a broken connection.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -54,7 +56,7 @@ pub struct BroadcastHandler {
     timing: Timing,
 }
 
-/// Who judges the envelopes of one kind, and those that wait to be judged by the rules of one desk.
+/// A pool with the queue of one handler, whose envelopes are all validated by the same rules.
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
@@ -68,7 +70,7 @@ impl From<ValidationPool> for Lane {
 }
 
 impl BroadcastHandler {
-    /// A desk for envelopes of these channels, which go out by `submit`. Starts the threads that judge them.
+    /// A handler for these channels' envelopes, which it passes to `submit`. Starts the validation threads.
     #[must_use]
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
         let updates = UpdateTracker::new(submit.clone());
@@ -83,27 +85,27 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Judges creators by these rules.
+    /// Validates creators by these rules.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
         self.with_own_queue()
     }
 
-    /// Goes by this clock.
+    /// Reads the time from this clock.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.timing.clock = clock;
         self.with_own_queue()
     }
 
-    /// What waits in one queue is judged by one set of rules.
+    /// Changed rules need a new queue, because a batch is validated by one set of rules.
     fn with_own_queue(mut self) -> Self {
         (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
         self
     }
 
-    /// The threads that judge for all streams.
+    /// The pool that validates for all streams.
     pub(crate) const fn pool(&self) -> &ValidationPool {
         &self.ordinary.pool
     }
@@ -117,7 +119,7 @@ impl BroadcastHandler {
         self.answer_received(envelopes, Authorisation::default())
     }
 
-    /// The same for what came over a connection.
+    /// Like `answer`, for messages from a connection.
     pub(crate) fn answer_received<R, E>(&self, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self.clone(),
@@ -134,7 +136,7 @@ impl BroadcastHandler {
         if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
-    /// What the filter for the size would say.
+    /// The refusal that the size filter would give.
     fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
         let with = CountedWith::Unknown(self.counters.clone());
@@ -142,7 +144,7 @@ impl BroadcastHandler {
         Box::pin(std::future::ready(Validated { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
     }
 
-    /// Has an envelope judged as soon as there is room. Until then it is still under way.
+    /// Validates an envelope as soon as there is room. Until then it counts as under way.
     fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
@@ -152,7 +154,7 @@ impl BroadcastHandler {
         }))
     }
 
-    /// Has an envelope judged, whether or not anybody waits for the result.
+    /// Validates an envelope, even if the future is dropped.
     fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Validated> {
         let (channels, signer, timing) = (self.channels.clone(), self.signer.clone(), self.timing.clone());
         let began = Instant::now();
@@ -188,26 +190,25 @@ impl BroadcastHandler {
     }
 }
 
-/// What is counted of an envelope once it is answered.
+/// The labels and times for an envelope's metrics.
 struct Handling {
     with: CountedWith,
     header_type: Option<i32>,
     times: BroadcastTimes,
 }
 
-/// An envelope that was judged.
 struct Validated {
     verdict: Result<Admitted, Refusal>,
     handling: Handling,
 }
 
-/// What an envelope has come to.
+/// The final result for an envelope.
 struct Outcome {
     result: Result<(), Refusal>,
     handling: Handling,
 }
 
-/// An envelope that waits for room; then it is being judged.
+/// An envelope that waits for room; then it is being validated.
 type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
@@ -218,11 +219,11 @@ pub struct Answers<R, E> {
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
     entering: Option<Entering>,
-    /// What is being judged, in the order it came.
+    /// The envelopes in validation, in order of arrival.
     validated: FuturesOrdered<BoxFuture<'static, Validated>>,
-    /// What is submitted, and the refusal that ends the stream behind it.
+    /// The submitted envelopes, then any refusal that ends the stream.
     waiting: FuturesOrdered<BoxFuture<'static, Outcome>>,
-    /// How the client's side broke; said after the last answer.
+    /// The error of the client's side, passed on after the last answer.
     broken: VecDeque<E>,
 }
 
@@ -279,7 +280,7 @@ where
         }
     }
 
-    /// Submits what has been judged, in the order it came, up to the first refusal.
+    /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
             match verdict {
@@ -293,7 +294,7 @@ where
                     }));
                 }
                 Err(refusal) => {
-                    // Its answer will end the stream, so nothing behind it may be ordered.
+                    // Its answer will end the stream, so nothing after it may be ordered.
                     self.stop_reading();
                     let outcome = Outcome { result: Err(refusal), handling };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));

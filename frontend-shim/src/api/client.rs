@@ -39,7 +39,7 @@ impl AtomicBroadcastClient {
     /// Opens a Broadcast stream: encoded envelopes out, encoded [`BroadcastResponse`]s in.
     ///
     /// # Errors
-    /// The gRPC status.
+    /// The connection or the call failed with this gRPC status.
     pub async fn broadcast(
         &mut self,
         envelopes: impl Stream<Item = Bytes> + Send + 'static,
@@ -50,7 +50,7 @@ impl AtomicBroadcastClient {
     /// Opens a Deliver stream: encoded request envelopes out, encoded [`DeliverResponse`]s in.
     ///
     /// # Errors
-    /// The gRPC status.
+    /// The connection or the call failed with this gRPC status.
     pub async fn deliver(
         &mut self,
         requests: impl Stream<Item = Bytes> + Send + 'static,
@@ -61,7 +61,7 @@ impl AtomicBroadcastClient {
     /// Asks for the health of a service with an encoded `HealthCheckRequest`; the answer is encoded too.
     ///
     /// # Errors
-    /// The gRPC status.
+    /// The connection or the call failed with this gRPC status.
     pub async fn check_health(&mut self, request: Bytes) -> Result<Bytes, Status> {
         self.ready().await?;
         let path = PathAndQuery::from_static(HEALTH_CHECK_PATH);
@@ -86,7 +86,7 @@ impl AtomicBroadcastClient {
 /// Decodes one item of [`AtomicBroadcastClient::broadcast`].
 ///
 /// # Errors
-/// If it is no such message.
+/// The bytes are no such message.
 pub fn broadcast_response(message: Bytes) -> Result<BroadcastResponse, prost::DecodeError> {
     BroadcastResponse::decode(message)
 }
@@ -94,7 +94,7 @@ pub fn broadcast_response(message: Bytes) -> Result<BroadcastResponse, prost::De
 /// Decodes one item of [`AtomicBroadcastClient::deliver`]; a block in it shares the buffer.
 ///
 /// # Errors
-/// If it is no such message.
+/// The bytes are no such message.
 pub fn deliver_response(message: Bytes) -> Result<DeliverResponse, prost::DecodeError> {
     DeliverResponse::decode(message)
 }

@@ -1,5 +1,4 @@
-//! One Deliver stream: requests for ranges of blocks, answered one after the other (contract §1.4, Appendix C.8 and
-//! C.9).
+//! Serves the requests of one Deliver stream, one after the other (docs/fabric-contract.md#deliver).
 //!
 //! ```text
 //! request    readable, timestamp, TLS binding 400 -> channel 404 -> seek info 400 -> channel in error 503
@@ -7,10 +6,9 @@
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
 //!
-//! Only certified blocks exist here. A stream pulls: it takes the next block when what it sent before has been
-//! written to the connection, so a client that does not read costs one block and disturbs nobody. While a range is
-//! served the requests behind it are not read, so a client may close its side at once and is still served to the stop
-//! block.
+//! Only certified blocks are served. A stream takes the next block when the earlier ones are written to the connection,
+//! so a client that does not read costs one block and delays no other. Later requests are not read while a range is
+//! served, so a client may close its side at once and is still served to the stop block.
 
 mod access;
 mod in_flight;
@@ -51,27 +49,27 @@ pub struct DeliverHandler {
 }
 
 impl DeliverHandler {
-    /// A desk for the blocks of these channels. Who may read them is judged by the threads of `pool`.
+    /// A handler for these channels' blocks. `pool` evaluates the Readers policy.
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
         Self { channels, counters, pool, timing: Timing::default() }
     }
 
-    /// Judges requests and their creators by these rules.
+    /// Validates requests and their creators by these rules.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
         self
     }
 
-    /// Goes by this clock.
+    /// Reads the time from this clock.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.timing.clock = clock;
         self
     }
 
-    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an error is passed on from the
-    /// client's side.
+    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an
+    /// error is passed on from the client's side.
     pub fn answer<R, E>(
         &self,
         requests: R,
@@ -84,7 +82,7 @@ impl DeliverHandler {
         self.answer_received(requests, client, Authorisation::default(), Portions::Whole)
     }
 
-    /// The same for what came over a connection.
+    /// Like `answer`, for messages from a connection.
     pub(crate) fn answer_received<R, M, E>(
         &self,
         requests: R,
@@ -134,9 +132,9 @@ impl DeliverHandler {
 /// What the items of a stream of answers are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Portions {
-    /// Messages.
+    /// Whole messages only.
     Whole,
-    /// Pieces of messages too, when streams hold too much.
+    /// Pieces of messages too, when streams hold too much memory.
     PiecesUnderPressure,
 }
 
@@ -149,7 +147,7 @@ struct Session<R> {
     /// `None` once the stream is to end.
     requests: Option<R>,
     range: Option<BlockRange>,
-    /// What is left of a block that leaves in pieces.
+    /// The rest of a block that is sent in pieces.
     block: Option<BlockPieces>,
     in_flight: Arc<InFlight>,
 }
@@ -207,7 +205,7 @@ impl<R> Session<R> {
         }
     }
 
-    /// The next piece of the block that leaves in pieces, if there is one more.
+    /// The next piece of the block that is sent in pieces, if there is one more.
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(mut block) = self.block.take() else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || block.next_piece().map(|piece| (piece, block))).await;

@@ -1,5 +1,7 @@
-//! Handshakes under way: bounded in number. When there are too many the oldest gives way, once it has had a fair time, so who connects and then says
-//! nothing keeps nobody out.
+//! Bounds the number of TLS handshakes in progress.
+//!
+//! At the bound the oldest is aborted, once it has had a fair time. So clients that connect and stay silent lock no
+//! others out.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,7 +35,7 @@ impl Handshakes {
         }
     }
 
-    /// Begins one.
+    /// Spawns a handshake.
     pub(crate) fn begin(&mut self, handshake: impl Future<Output = ()> + Send + 'static) {
         let task = self.tasks.spawn(handshake);
         self.running.push_back((Instant::now(), task));
@@ -43,7 +45,7 @@ impl Handshakes {
     }
 }
 
-/// Far more than come at a time, also when all clients of a large network begin anew: each takes some milliseconds.
+/// Far more than run at once, even when all clients of a large network reconnect: each takes some milliseconds.
 const HANDSHAKES_MAX: usize = 1_000;
-/// How long a handshake is safe from giving way.
+/// How long a handshake is safe from being aborted.
 const FAIR_TIME: Duration = Duration::from_secs(1);

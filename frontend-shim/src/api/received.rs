@@ -12,16 +12,16 @@ use crate::api::allowance::Share;
 pub enum Received {
     /// All of its bytes.
     Whole(Bytes, UnderWay),
-    /// It is longer than any that could be taken. Its bytes were passed over.
+    /// The message is too long to be of use. Its bytes were discarded.
     TooLong {
-        /// Its length.
+        /// The length that the client announced.
         bytes: usize,
-        /// The greatest length.
+        /// The limit that it exceeds.
         bytes_max: usize,
     },
 }
 
-/// What a message takes of the room for messages under way, until this is dropped.
+/// A message's share of the memory for messages under way, released on drop.
 #[derive(Debug, Default)]
 pub struct UnderWay {
     _share: Option<Share>,
@@ -33,7 +33,8 @@ impl From<Share> for UnderWay {
     }
 }
 
-/// Whether a channel's policy has accepted any message of a connection. Until then its client is a stranger. Clones share it.
+/// Whether a channel's policy has accepted any message of a connection. Until then the connection is unauthorised.
+/// Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Authorisation(Arc<AtomicBool>);
 
@@ -47,7 +48,7 @@ impl Authorisation {
     }
 }
 
-/// A message that has not come over a connection, so nobody bounds it here.
+/// A message that came over no connection, so it takes no share.
 impl From<Bytes> for Received {
     fn from(bytes: Bytes) -> Self {
         Self::Whole(bytes, UnderWay::default())

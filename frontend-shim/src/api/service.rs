@@ -1,5 +1,7 @@
-//! Fabric's gRPC surface: `orderer.AtomicBroadcast` and `grpc.health.v1.Health` over any byte stream (contract §1.1,
-//! §1.2).
+//! Serves Fabric's gRPC services over any byte stream.
+//!
+//! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (docs/fabric-contract.md#services,
+//! docs/fabric-contract.md#transport).
 //!
 //! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
 //! client signed; the memory for all of them is bounded.
@@ -57,7 +59,7 @@ pub struct Service {
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// For messages that are under way.
+    /// The memory for messages under way.
     messages: Arc<MessageRoom>,
     transport: TransportLimits,
     throttle: Option<Arc<Throttle>>,
@@ -75,7 +77,7 @@ pub struct ServiceLimits {
 impl Default for ServiceLimits {
     fn default() -> Self {
         let open_max = descriptors::connections(CONNECTIONS_MAX);
-        // The rest is for those that wait until an idle one has ended.
+        // The rest is for connections that wait until an idle one has ended.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
 }
@@ -117,7 +119,7 @@ impl Service {
         self
     }
 
-    /// Judges clients by these rules, Fabric's `General.Authentication`.
+    /// Validates clients by these rules, Fabric's `General.Authentication`.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.broadcast = self.broadcast.authenticating(authentication);
@@ -125,14 +127,14 @@ impl Service {
         self
     }
 
-    /// Bounds messages and connections in this way.
+    /// Applies these limits to messages and connections.
     #[must_use]
     pub const fn with_transport(mut self, transport: TransportLimits) -> Self {
         self.transport = transport;
         self
     }
 
-    /// Lets clients with a certificate send no faster than this. Their connections say who they are, see
+    /// Limits the rate of clients with a certificate. Their connections identify them, see
     /// [`ClientConnection::over_tls`].
     #[must_use]
     pub fn throttling(mut self, throttling: Throttling) -> Self {
@@ -140,7 +142,7 @@ impl Service {
         self
     }
 
-    /// Goes by another clock than the system's.
+    /// Reads the time from this clock instead of the system's.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.broadcast = self.broadcast.with_clock(clock.clone());
@@ -153,7 +155,7 @@ impl Service {
         let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
         let answer = self.broadcast.answer(envelopes).next().await;
         let response = answer.and_then(Result::ok).and_then(|encoded| BroadcastResponse::decode(encoded).ok());
-        // The desk answers every envelope; a stopped runtime is what could keep it from that.
+        // The handler answers every envelope unless the runtime has stopped.
         response.unwrap_or_else(|| BroadcastResponse {
             status: Status::ServiceUnavailable.into(),
             info: "this node is stopping".to_owned(),
@@ -229,7 +231,7 @@ fn stream_response(
     stream: OpenStream,
 ) -> Response {
     let ending = futures::stream::once(async { Err(tonic::Status::ok("")) });
-    // The first status ends the stream: an error from inside, or the OK behind everything.
+    // The first status ends the stream: an error from inside, or the final OK.
     let frames = messages.chain(ending).scan(false, move |is_over, item| {
         let _open = &stream;
         if *is_over {
@@ -261,5 +263,5 @@ pub const DELIVER_PATH: &str = "/orderer.AtomicBroadcast/Deliver";
 /// Path of the health check.
 pub const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
 const GRPC: &str = "application/grpc";
-/// Answers that leave in one piece.
+/// The most answers that are joined into one piece.
 const COALESCED_MAX: usize = 256;

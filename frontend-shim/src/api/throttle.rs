@@ -1,8 +1,8 @@
 //! Bounds on how fast clients may send envelopes: Fabric's `General.Throttling`.
 //!
-//! They concern clients with a certificate that the listener has verified. The rate is shared out evenly among the clients that
-//! were here lately, and once more among their organisations. Who has used up its share of a second is not read any further
-//! until the next one; its streams take turns. Nobody is refused, and the others are none the worse for it.
+//! They apply to clients with a certificate that the listener has verified. The rate is divided evenly among the
+//! recently active clients, and again among their organisations. A client that has used its share of a second is not
+//! read until the next second; its streams take turns. No envelope is refused, and other clients are not affected.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -21,11 +21,11 @@ use crate::limits::THROTTLED_CLIENTS_MAX;
 pub struct Throttling {
     /// Envelopes per second of all clients together.
     pub rate: NonZeroU32,
-    /// Who has sent nothing for so long has no share of the rate any more.
+    /// A client that has sent nothing for this long loses its share of the rate.
     pub inactivity_timeout: Duration,
 }
 
-/// Whom the envelopes of a connection count for: the key of its certificate, and the key of who issued that.
+/// The identity under which a connection is throttled: the key of its certificate, and that of the issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThrottledAs {
     client: Key,
@@ -35,7 +35,7 @@ pub struct ThrottledAs {
 type Key = [u8; 32];
 
 impl ThrottledAs {
-    /// The holder of a certificate, in DER. One that does not parse stands for itself alone.
+    /// The holder of a certificate, in DER. One that does not parse is its own organisation.
     #[must_use]
     pub fn holder_of(certificate: &[u8]) -> Self {
         let key = |bytes: &[u8]| Sha256::digest(bytes).into();
@@ -86,11 +86,11 @@ impl Throttle {
     }
 }
 
-/// One rate, and those who share it.
+/// One rate, divided among clients or organisations.
 #[derive(Debug)]
 struct Shares {
     throttling: Throttling,
-    /// Time after which everybody has a new share: a second, but in tests.
+    /// The time after which shares are renewed: a second, except in tests.
     period: Duration,
     known: Mutex<Known>,
 }
@@ -101,10 +101,10 @@ struct Known {
     swept: Instant,
 }
 
-/// What one of them has used.
+/// What one client or organisation has used.
 #[derive(Debug)]
 struct Budget {
-    /// Held by whoever waits for the next period; the others queue up behind it, and one that is gone leaves the queue.
+    /// Held by the stream that waits for the next period. The others queue behind it; a dropped one leaves the queue.
     turn: tokio::sync::Mutex<Turn>,
     seen: Mutex<Instant>,
 }
@@ -121,7 +121,7 @@ impl Shares {
         Self { throttling, period, known }
     }
 
-    /// Waits until this one may send one envelope more.
+    /// Waits until the holder of `key` may send another envelope.
     async fn pass(&self, key: Key) {
         let budget = self.budget_of(key);
         let mut turn = budget.turn.lock().await;
@@ -140,7 +140,7 @@ impl Shares {
         }
     }
 
-    /// At least one, so that everybody gets on.
+    /// At least one, so that every client makes progress.
     fn share(&self) -> u32 {
         let sharing = u32::try_from(self.known().budgets.len()).unwrap_or(u32::MAX).max(1);
         (self.throttling.rate.get() / sharing).max(1)
@@ -151,13 +151,13 @@ impl Shares {
         let mut known = self.known();
         if now >= known.swept + self.period {
             known.swept = now;
-            // Whoever waits is there, however long it takes.
+            // A waiting client stays active, however long it waits.
             known.budgets.retain(|_, budget| {
                 Arc::strong_count(budget) > 1 || now < budget.seen() + self.throttling.inactivity_timeout
             });
         }
         let is_full = known.budgets.len() >= THROTTLED_CLIENTS_MAX && !known.budgets.contains_key(&key);
-        // Those for whom there is no place share one.
+        // Clients beyond the bound share one budget.
         let key = if is_full { Key::default() } else { key };
         let budget = known.budgets.entry(key).or_insert_with(|| {
             let turn = tokio::sync::Mutex::new(Turn { began: now, used: 0 });

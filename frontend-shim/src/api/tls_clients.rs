@@ -1,7 +1,7 @@
-//! Fabric clients that come over TLS: one listener of a frontend of its own.
+//! The TLS listener of a standalone frontend.
 //!
-//! With mutual TLS a Deliver request must name the certificate it came with (contract §1.4), so the certificate's hash
-//! goes along with the connection.
+//! With mutual TLS a Deliver request must name the certificate it came with (docs/fabric-contract.md#deliver), so the
+//! certificate's hash goes along with the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::api::service::Service;
 /// Must the requests of a connection name the client's certificate?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateBinding {
-    /// The listener requires client certificates: yes.
+    /// The listener requires client certificates, so requests must name theirs.
     Required,
-    /// It does not: no.
+    /// The listener requires no client certificates.
     NotRequired,
 }
 

@@ -1,8 +1,8 @@
-//! How far the configuration in force is known to have come along a ledger.
+//! Remembers which config blocks of a ledger are known to be in force.
 //!
-//! Blocks may be in a ledger earlier than the configuration that governs them is in force: for a moment after each
-//! config block, and after a restart until the process has caught up with itself. Who serves blocks finds that out from
-//! the blocks, and notes it here so that it is found out once.
+//! A block may be in the ledger before the configuration that governs it is in force: briefly after each config block,
+//! and after a restart until the process has caught up. Deliver finds that out from the blocks and records it here, so
+//! that it is done once.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,7 +34,7 @@ impl Governed {
         self.height.fetch_max(height, Ordering::AcqRel);
     }
 
-    /// Somebody has waited too long for this config block. True for the first who says so.
+    /// Records that a reader waited too long for this config block. True for the first such reader.
     pub(crate) fn on_late(&self, number: u64) -> bool {
         self.late.fetch_max(number, Ordering::AcqRel) < number
     }

@@ -1,6 +1,7 @@
-//! The level of a channel, and what waits for it at the door.
+//! The compatibility level of a channel.
 //!
-//! What the first release would judge otherwise is kept out here, before it is acknowledged. Leaving it out after ordering would lose it.
+//! Admission refuses what the first release would validate differently, before it is acknowledged. Skipping it after
+//! ordering would lose it.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -13,9 +14,9 @@ use fabric_channel::first_release::{self, Unsupported};
 #[derive(Debug, Default)]
 pub struct ChannelLevel {
     carried: AtomicU16,
-    /// By a replica in this process, in the group that it is in.
+    /// The level at which a replica in this process executes it, in its present group.
     executed: AtomicU16,
-    /// By the nodes of the group that it is in.
+    /// The level that the nodes of its present group report.
     reported: AtomicU16,
     /// The config sequence that was looked at last, and whether the first release can read its configuration.
     readable: Mutex<Option<(u64, bool)>>,
@@ -28,12 +29,12 @@ impl ChannelLevel {
         Level(self.carried.load(Ordering::Relaxed)).max(Level::FIRST)
     }
 
-    /// It takes at least this one along.
+    /// Raises the level that it takes along to at least this one.
     pub fn carry(&self, level: Level) {
         self.carried.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Until its next group has risen, that may have a member of the first release.
+    /// Resets the level in force: the next group may have a member of the first release until its level rises.
     pub fn on_moved(&self) {
         self.executed.store(Level::FIRST.0, Ordering::Relaxed);
         self.on_reported(Level::FIRST);
@@ -43,7 +44,7 @@ impl ChannelLevel {
         Level(self.executed.load(Ordering::Relaxed).max(self.reported.load(Ordering::Relaxed))).max(Level::FIRST)
     }
 
-    /// A replica in this process orders it at this level.
+    /// Records that a replica in this process orders it at this level.
     pub fn on_executed(&self, level: Level) {
         self.executed.fetch_max(level.0, Ordering::Relaxed);
         self.carry(level);

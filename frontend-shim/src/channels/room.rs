@@ -1,34 +1,34 @@
-//! Why no envelopes are taken at the moment, although everything works: the disk is nearly full, and what is in hand has to end well.
+//! The switch that pauses admission while the disk is nearly full, so that accepted work can finish.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 
-/// Shared by whoever watches the disk and whoever takes envelopes.
+/// Shared between the disk monitor and admission.
 #[derive(Clone, Debug, Default)]
 pub struct Room(Arc<ArcSwapOption<Lack>>);
 
-/// What is missing.
+/// Why admission is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lack {
     /// For clients and the log.
     pub reason: String,
-    /// Is there so little left that nothing is taken from frontends elsewhere either? They are not told why, and send again.
+    /// Whether space is so low that requests of remote frontends are refused too. They get no reason, and send again.
     pub is_urgent: bool,
 }
 
 impl Room {
-    /// Takes no envelopes any more.
+    /// Pauses the admission of envelopes.
     pub fn close(&self, lack: Lack) {
         self.0.store(Some(Arc::new(lack)));
     }
 
-    /// Takes them again.
+    /// Resumes the admission of envelopes.
     pub fn open(&self) {
         self.0.store(None);
     }
 
-    /// Why none are taken.
+    /// Why admission is paused, if it is.
     #[must_use]
     pub fn lack(&self) -> Option<Arc<Lack>> {
         self.0.load_full()

@@ -1,9 +1,8 @@
-//! What the clients of each channel do, counted as Fabric's metrics count it (contract §6).
+//! Fabric's client metrics for each channel (docs/fabric-contract.md#metrics).
 //!
-//! A channel counts for itself, so that there are no more counts than channels; what names no channel of this process
-//! is counted together as [`UNKNOWN`], whatever name a client made up. Counting is a few atomic additions and decides
-//! nothing. [`Counters::traffic`] gives all counts as plain values, for whoever
-//! renders them.
+//! Each channel has its own counts. Requests that name no channel of this process are counted together as [`UNKNOWN`],
+//! so clients cannot create labels. Counting is a few atomic additions and decides nothing. [`Counters::traffic`]
+//! returns all counts as plain values.
 
 mod counters;
 mod histogram;
@@ -43,7 +42,7 @@ struct BroadcastCounts {
 /// How long one message took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BroadcastTimes {
-    /// Until it was judged.
+    /// Until it was validated.
     pub(crate) validate: Duration,
     /// Until the cluster had taken it, or had not; `None` if it was not offered.
     pub(crate) enqueue: Option<Duration>,
@@ -74,9 +73,9 @@ pub struct BroadcastSnapshot {
     pub message_type: &'static str,
     /// Fabric's name of the status.
     pub status: &'static str,
-    /// How many.
+    /// The number of such messages.
     pub processed: u64,
-    /// How long they took until they were judged.
+    /// How long they took until they were validated.
     pub validate_duration: HistogramSnapshot,
     /// How long those that were offered to the cluster took from then on.
     pub enqueue_duration: HistogramSnapshot,
@@ -123,7 +122,7 @@ impl ChannelTraffic {
     }
 }
 
-/// Where something is counted: with its channel, or with all that names none.
+/// The counts that a request adds to: its channel's, or those for unknown channels.
 #[derive(Clone, Debug)]
 pub(crate) enum CountedWith {
     Channel(Arc<Channel>),
@@ -141,7 +140,7 @@ impl Deref for CountedWith {
     }
 }
 
-/// A Deliver request that is being served. It has failed, unless somebody says otherwise before it is dropped.
+/// A Deliver request that is being served. It counts as failed unless `succeed` is called before it is dropped.
 #[derive(Debug)]
 pub(crate) struct CountedRequest {
     with: CountedWith,
@@ -177,7 +176,7 @@ fn load(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-/// The label of what has no better one; Fabric's.
+/// Fabric's label for an unknown channel or type.
 pub const UNKNOWN: &str = "unknown";
 
 /// The statuses a Broadcast answer may carry.

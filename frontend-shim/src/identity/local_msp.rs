@@ -1,11 +1,12 @@
-//! The local MSP folder: the certificate in `signcerts/`, its key in `keystore/`, and the authorities it is judged by.
+//! Loads the local MSP folder: the certificate in `signcerts/`, its key in `keystore/`, and its authorities.
 //!
-//! What would make every signature of this process worthless stops the start: a certificate that the authorities in
-//! `cacerts/` do not vouch for, or whose key is not there. One that has expired does not: it is said loudly, and the process
-//! starts, for only a node that runs can follow the configuration update that brings it a new one. Files that are not PEM are
-//! passed over, as Fabric does; the key is found by its public half, which is what an SKI is the hash of, whatever its file
-//! is called. `config.yaml` is not read: roles are judged by the channel's definition of the MSP, not by the process's own.
-//! Contract 7.2.
+//! Loading fails if every signature would be worthless: the authorities in `cacerts/` did not issue the certificate, or
+//! its key is missing. An expired certificate is only logged as an error, because only a running node can follow the
+//! configuration update that replaces it.
+//!
+//! Files that are not PEM are skipped, as in Fabric. The key is found by its public key, of which an SKI is the hash,
+//! whatever its file is called. `config.yaml` is not read: the channel's definition of the MSP decides on roles
+//! (docs/fabric-contract.md#local-msp).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,15 +32,15 @@ pub enum KeyError {
     /// A file or folder that cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// Which.
+        /// The file or folder.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// A folder without what must be in it.
     #[error("{}: no {what} in PEM in this folder", path.display())]
     Missing {
-        /// The folder.
+        /// The folder that was searched.
         path: PathBuf,
         /// What is missing.
         what: &'static str,
@@ -47,7 +48,7 @@ pub enum KeyError {
     /// A folder with more files than a local MSP has.
     #[error("{}: more than {FILES_MAX} files", path.display())]
     TooMany {
-        /// The folder.
+        /// The folder that was searched.
         path: PathBuf,
     },
     /// The authorities are not those of an MSP.
@@ -61,17 +62,17 @@ pub enum KeyError {
     /// The certificate is not one of this MSP.
     #[error("{}: {source}", path.display())]
     Identity {
-        /// The certificate.
+        /// The file of the certificate.
         path: PathBuf,
-        /// Why not.
+        /// The MSP's reason.
         source: IdentityError,
     },
     /// The certificate is one of this MSP that it does not accept.
     #[error("{}: the identity is not valid: {source}", path.display())]
     Invalid {
-        /// The certificate.
+        /// The file of the certificate.
         path: PathBuf,
-        /// Why not.
+        /// The MSP's reason.
         source: InvalidIdentity,
     },
     /// There are keys, but not the one of the certificate.
@@ -80,7 +81,7 @@ pub enum KeyError {
         keystore.display(), certificate.display()
     )]
     Mismatch {
-        /// The certificate.
+        /// The file of the certificate.
         certificate: PathBuf,
         /// The folder of keys.
         keystore: PathBuf,
@@ -126,7 +127,7 @@ impl LocalMsp {
         self.has_expired
     }
 
-    /// What this process signs as.
+    /// The identity with which this process signs.
     #[must_use]
     pub const fn identity(&self) -> &SigningIdentity {
         &self.identity

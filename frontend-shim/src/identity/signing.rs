@@ -1,6 +1,7 @@
-//! Signing as Fabric signs: ECDSA over P-256 and SHA-256, in DER, with the smaller of the two `s` values (contract 7.5).
+//! Signing as Fabric signs: ECDSA over P-256 and SHA-256, in DER, with the smaller of the two `s` values
+//! (docs/fabric-contract.md#signing).
 //!
-//! A node signs its blocks with this, and whoever admits configuration updates signs the CONFIG envelopes around them.
+//! A node signs its blocks with this, and admission signs the CONFIG envelopes of configuration updates.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -30,9 +31,9 @@ pub enum SigningKeyError {
     /// The file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// Which file.
+        /// The path of the key file.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// No PEM block with a private key.
@@ -140,7 +141,8 @@ impl SigningIdentity {
         self.key.sign(message)
     }
 
-    /// The identity as a `SerializedIdentity` message: MSP ID and certificate in PEM. What creators are made of.
+    /// The identity as a `SerializedIdentity` message: MSP ID and certificate in PEM. It is the creator in signature
+    /// headers.
     #[must_use]
     pub const fn serialised(&self) -> &Bytes {
         &self.serialised

@@ -1,9 +1,9 @@
 //! Turns pushed headers and signatures into certified blocks: one task per channel.
 //!
-//! Works on one number at a time, the lowest that is not certified. When its header is certified ([`frontend_client::tally`]) the
-//! block needs a body: the shared ledger's own block when a node of this process orders the channel, else one that a node
-//! pushed and that hashes to what the header says ([`frontend_client::body_search`]). A node that lies or is silent is named and
-//! counted and changes nothing else. The configuration that judges a block is the one in the ledger below it.
+//! The collector works on the lowest uncertified block. Once its header is certified ([`frontend_client::tally`]) the
+//! block needs a body. If a node of this process orders the channel, that is the shared ledger's block. Otherwise it is
+//! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
+//! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
 
 mod assembly;
 mod error;
@@ -51,7 +51,7 @@ pub(crate) struct Collector {
     stats: Arc<CollectorStats>,
 }
 
-/// What has become of a channel's blocks, for the status page.
+/// Counts of a channel's blocks, for the status page.
 #[derive(Debug, Default)]
 pub(crate) struct CollectorStats {
     pub(crate) certified: AtomicU64,
@@ -76,7 +76,7 @@ pub(crate) struct CollectorSetup {
     pub(crate) stats: Arc<CollectorStats>,
 }
 
-/// What a look at the next block came to.
+/// The result of one step on the next block.
 enum Step {
     /// It is certified and stored; there may be more.
     Advanced,
@@ -163,7 +163,8 @@ impl Collector {
         }
     }
 
-    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect then.
+    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect
+    /// then.
     fn skip_certified(&mut self) -> Result<(), CollectorError> {
         let number = self.channel.ledger().certified_height();
         if number <= self.number {
@@ -177,7 +178,7 @@ impl Collector {
         self.inbox.skip_to(number, self.window_blocks());
         self.number = number;
         self.phase = Phase::Tallying(tally);
-        // Nobody may push what comes now before it is told so.
+        // No node may push the next blocks before it has credit for them.
         self.inbox.extend_credit();
         Ok(())
     }
@@ -215,7 +216,7 @@ impl Collector {
         Ok(true)
     }
 
-    /// Stores the block with a body that a node pushed, or sees to it that one comes.
+    /// Stores the block with a body that a node pushed, or asks for one.
     async fn store_pushed(
         &mut self,
         certified: &Arc<Certified<Signed>>,
@@ -240,8 +241,8 @@ impl Collector {
         Ok(false)
     }
 
-    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what the
-    /// node has signed.
+    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
+    /// the node has signed.
     async fn store_tentative(&self, certified: &Arc<Certified<Signed>>) -> Result<bool, CollectorError> {
         let hash = certified.header_hash(self.number);
         let blocks = self.channel.tentative().from(self.number);
@@ -252,7 +253,7 @@ impl Collector {
         Ok(true)
     }
 
-    /// Stores the block with its certificate. Hashing a large body and writing it takes longer than a task may.
+    /// Stores the block with its certificate. Hashing a large body and writing it is too slow for an async task.
     async fn store(&self, certified: Arc<Certified<Signed>>, body: Bytes) -> Result<(), CollectorError> {
         let (ledger, number) = (self.channel.ledger().clone(), self.number);
         let storing = move || {
@@ -307,7 +308,7 @@ impl Collector {
         Ok(())
     }
 
-    /// A config block judges the blocks after it.
+    /// A config block governs the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
         let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
         self.verifier = verifier;
@@ -318,7 +319,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Other nodes order the channel after this block. Who serves it hears of that from its configuration.
+    /// Other nodes order the channel after this block. The channel's host learns that from the new configuration.
     fn end_at(&self, number: u64) {
         tracing::info!("channel {}: other nodes order it after block {number}", self.channel.id());
         match config_of(self.channel.ledger(), number) {
@@ -334,7 +335,7 @@ impl Collector {
     }
 }
 
-/// What collecting block `number` begins with, which is not the first.
+/// The verifier, configuration and tally for collecting block `number`, which is not 0.
 fn start_at(
     ledger: &Ledger,
     number: u64,

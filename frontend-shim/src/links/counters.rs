@@ -1,7 +1,7 @@
-//! What the frontend has seen of each node, for the status page and the log.
+//! The frontend's counters for each node.
 //!
-//! A node that does what no correct node does is named in the log, at most once per interval and kind, and counted
-//! every time. Nothing here decides anything.
+//! A node's misbehaviour is counted every time, and logged at most once for each interval and kind. The counters go to
+//! the status page and decide nothing.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -40,7 +40,7 @@ pub struct FrontendCounters {
 pub struct NodeCounters {
     /// Its replica number.
     pub replica: u16,
-    /// What log lines call it.
+    /// Its name in log lines.
     pub name: String,
     /// Is there a session with it?
     pub connected: bool,
@@ -73,13 +73,13 @@ pub struct NodeCounters {
 /// How far the collector of a channel has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelCounters {
-    /// The channel.
+    /// The channel's name.
     pub channel: String,
     /// Blocks certified by this collector since it started.
     pub certified: u64,
     /// Bodies that had to be asked for.
     pub bodies_fetched: u64,
-    /// Why it does no more, if so.
+    /// Why the collector has stopped, if it has.
     pub stopped: Option<String>,
 }
 
@@ -99,7 +99,6 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
-    /// Nothing seen yet of the replica that log lines call `name`.
     #[must_use]
     pub fn new(replica: ReplicaId, name: String) -> Self {
         Self {
@@ -122,7 +121,7 @@ impl NodeRecord {
         self.replica
     }
 
-    /// What log lines call it.
+    /// Its name in log lines.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -136,13 +135,12 @@ impl NodeRecord {
         }
     }
 
-    /// How often this was held against it.
+    /// How often the node has shown this misbehaviour.
     #[must_use]
     pub fn count(&self, misbehaviour: Misbehaviour) -> u64 {
         self.misbehaviour_counts[misbehaviour as usize].load(Ordering::Relaxed)
     }
 
-    /// The numbers as they are now.
     #[must_use]
     pub fn snapshot(&self) -> NodeCounters {
         NodeCounters {

@@ -1,14 +1,15 @@
-//! What a frontend and a node say to each other over `ordering-frontend/1`, and its bytes.
+//! The messages between a frontend and a node over `ordering-frontend/1`.
 //!
-//! The frontend speaks first: [`Hello`], answered by [`Welcome`] or [`ToFrontend::Refused`]. After that either side sends
-//! what it likes. A frontend's numbers come over one link, so nothing here is signed except what third parties must
-//! believe: requests carry their seal, block headers their block signature.
+//! The frontend sends [`Hello`] first; the node answers [`Welcome`] or [`ToFrontend::Refused`]. After that either side
+//! may send at any time. The link authenticates its ends, so only what third parties must verify is signed: requests
+//! carry their seal, block headers their block signature.
 //!
-//! Over `ordering-frontend/2` a frontend also sends a [`crate::release::Notice`], at first and with each ping, and the node answers with its own.
+//! Over `ordering-frontend/2` a frontend also sends a [`crate::release::Notice`], at first and with each ping, and the
+//! node answers with its own.
 //!
 //! **Credit.** A node pushes blocks of a channel from the number first subscribed and below `until`; a later
-//! [`ToNode::Subscribe`] of the same session only moves `until` forward, unless [`ToNode::Unsubscribe`] came between. So the
-//! frontend bounds what it must hold.
+//! [`ToNode::Subscribe`] of the same session only moves `until` forward, unless [`ToNode::Unsubscribe`] came between.
+//! So the frontend bounds what it must hold.
 
 mod codec;
 
@@ -25,32 +26,32 @@ pub const VERSION: u16 = 2;
 /// From a frontend to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToNode {
-    /// Who is calling; the first frame.
+    /// The first frame, which identifies the frontend.
     Hello(Hello),
     /// A request under the frontend's seal, to be opened by `Sealed::<Request>::open`.
     Submit(Bytes),
-    /// "Push the blocks of this channel from `from` on, below `until`."
+    /// Requests pushes of a channel's blocks from `from` on, below `until`.
     Subscribe {
-        /// Which channel.
+        /// The channel whose blocks are meant.
         channel: ChannelId,
         /// The first block wanted; counts in the first subscription only.
         from: u64,
         /// The first block not to be pushed yet.
         until: u64,
     },
-    /// "Push no more of this channel." The next subscription to it begins anew.
+    /// Stops the pushes of a channel. The next subscription to it begins anew.
     Unsubscribe {
-        /// Which channel.
+        /// The channel whose blocks are meant.
         channel: ChannelId,
     },
-    /// "Push this block again, with its body." A node that lacks it does nothing.
+    /// Requests a block again, with its body. A node that lacks it does nothing.
     FetchBlock {
-        /// Which channel.
+        /// The channel whose blocks are meant.
         channel: ChannelId,
-        /// Which block.
+        /// The number of the block.
         number: u64,
     },
-    /// "Are you there?" To be answered by [`ToFrontend::Pong`] with the same number.
+    /// A liveness probe, answered by [`ToFrontend::Pong`] with the same number.
     Ping(u64),
     /// In the place of a Hello: the caller is no frontend and only reads blocks, see [`block_store::fetch`].
     Read(Read),
@@ -72,20 +73,20 @@ pub struct Hello {
     pub version: u16,
     /// The ordering group it means.
     pub group: GroupId,
-    /// Who it is.
+    /// The frontend's key, certified by its TLS identity.
     pub credential: Credential,
     /// Does it want the bodies of blocks?
     pub bodies: Bodies,
-    /// What it takes the group for.
+    /// The group's parameters as the frontend has them.
     pub terms: Box<HandshakeParameters>,
 }
 
 /// From a node to a frontend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToFrontend {
-    /// The session stands.
+    /// The node accepts the session.
     Welcome(Welcome),
-    /// It does not, and why. The node closes the connection.
+    /// The node refuses the session for this reason, and closes the connection.
     Refused(String),
     /// What became of a request.
     Answer(RequestAnswer),
@@ -111,7 +112,7 @@ pub struct Welcome {
 /// A channel that takes envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Which one.
+    /// The channel's name.
     pub channel: ChannelId,
     /// Header hash of the block it began with here (block 0): two channels of one name are not the same channel.
     pub genesis: [u8; 32],

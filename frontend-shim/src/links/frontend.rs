@@ -1,8 +1,8 @@
 //! A frontend of one ordering group: its relay, its links to the nodes, and a collector for each of its channels.
 //!
-//! A node embeds one for its own clients, with a link to itself inside the process and the ledger in common; a process
-//! of its own has one for each group whose channels it serves. It works with `f` nodes down, silent or lying, and
-//! believes no single one of them.
+//! A node embeds one for its own clients, with a link to itself inside the process and the ledger in common; a
+//! standalone process has one for each group whose channels it serves. It tolerates `f` nodes that are down, silent or
+//! malicious, and trusts no single node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -42,7 +42,7 @@ use crate::links::subscriptions::Subscriptions;
 pub struct FrontendSetup {
     /// The nodes' group.
     pub group: OrderingGroup,
-    /// How each node is reached; one that is missing is taken for down.
+    /// How each node is reached; one that is missing counts as down.
     pub nodes: Vec<NodeEndpoint>,
     /// Our certificate: shown to the nodes, and vouches for the frontend's key.
     pub identity: TlsIdentity,
@@ -57,14 +57,14 @@ pub struct FrontendSetup {
 pub struct NodeEndpoint {
     /// Its place in the view.
     pub replica: ReplicaId,
-    /// Where it is.
+    /// How the frontend connects to it.
     pub address: NodeAddress,
 }
 
 /// Where a node is.
 #[derive(Debug)]
 pub enum NodeAddress {
-    /// Where the directory says, behind TLS.
+    /// At the directory's address, over TLS.
     Dial(Arc<Directory>),
     /// In this process: the frontend's end of a stream whose other end serves the node's session.
     InProcess(DuplexStream),
@@ -82,7 +82,7 @@ impl NodeAddress {
 /// Why a frontend or one of its channels cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum FrontendError {
-    /// Its key or credential.
+    /// Its key or credential cannot be made.
     #[error(transparent)]
     Key(#[from] KeyError),
     /// A node that is no member of the group, or named twice.
@@ -94,7 +94,7 @@ pub enum FrontendError {
     /// The ledger of a channel does not fit the channel.
     #[error("channel {channel}: {reason}")]
     Channel {
-        /// Which channel.
+        /// The channel that was to be added.
         channel: ChannelId,
         /// What is wrong.
         reason: String,
@@ -113,7 +113,7 @@ struct Running {
     id: FrontendId,
     group: Arc<OrderingGroup>,
     identity: TlsIdentity,
-    /// As long as links dial: it may lead to the ledgers, which are to close when the links have ended.
+    /// Weak, because the directory may hold the ledgers, which must close when the links have ended.
     directory: Weak<Directory>,
     bodies: Bodies,
     relay: Relay,
@@ -188,8 +188,8 @@ impl FrontendHandle {
         self.0.id
     }
 
-    /// Collects the blocks of a channel of the group, from the first that is not certified on, and opens the channel for
-    /// envelopes once enough nodes say that it is open. Its ledger holds the genesis block at least.
+    /// Collects the blocks of a channel of the group, from the first that is not certified on, and opens the channel
+    /// for envelopes once enough nodes report it as open. Its ledger holds the genesis block at least.
     ///
     /// # Errors
     /// The channel is served already, or its ledger is not one of this group.
@@ -217,15 +217,15 @@ impl FrontendHandle {
         }
     }
 
-    /// Says that a node is up, as whoever shares this process with us can know. If its link waits before it is dialled
-    /// again, it waits no longer.
+    /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at
+    /// once.
     pub fn on_node_up(&self, replica: ReplicaId) {
         if let Some(node) = self.0.nodes.get(replica.index()) {
             node.show_up();
         }
     }
 
-    /// Waits until a channel of this frontend takes envelopes: enough nodes are in reach, and say that it is open.
+    /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.
     pub async fn is_taking(&self, id: &ChannelId) {
         while !(self.0.relay.is_in_reach() && self.0.subscriptions.is_open(id)) {
             tokio::time::sleep(LOOK_AGAIN_AFTER).await;
@@ -243,7 +243,7 @@ impl FrontendHandle {
         self.0.collectors().is_empty()
     }
 
-    /// What has been seen so far.
+    /// A snapshot of the frontend's counters.
     #[must_use]
     pub fn counters(&self) -> FrontendCounters {
         let relay = self.0.relay.counters();
@@ -272,7 +272,7 @@ impl FrontendHandle {
         }
     }
 
-    /// Ends all tasks, waits for them, and lets go of the channels. Clients that still wait learn that the frontend has
+    /// Ends all tasks, waits for them, and releases the channels. Clients that still wait learn that the frontend has
     /// closed.
     pub async fn stop(&self) {
         self.0.stop.cancel();

@@ -1,6 +1,7 @@
-//! Where links put the pushed blocks of one channel, without waiting, and its collector finds them ([`frontend_client::pushed_blocks`]).
+//! The buffer of one channel's pushed blocks ([`frontend_client::pushed_blocks`]).
 //!
-//! The collector looks at those of the next number and moves the window, which gives the nodes credit to push more.
+//! Links fill it without waiting. The collector reads the pushes of the next block and moves the window, which gives
+//! the nodes credit to push more.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +14,6 @@ use crate::channels::Channel;
 use crate::links::frame::ToNode;
 use crate::links::node_handle::NodeHandle;
 
-/// The blocks that wait.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     channel: Arc<Channel>,
@@ -56,7 +56,7 @@ impl Inbox {
         &self.nodes
     }
 
-    /// Takes a block from a node, or holds it against the node.
+    /// Takes a block from a node, or reports the node's misbehaviour.
     pub(crate) fn put(&self, node: &NodeHandle, push: Push) {
         let number = push.number;
         let (is_next, outcome) = {
@@ -76,7 +76,7 @@ impl Inbox {
         self.changed.notified().await;
     }
 
-    /// What there is of the next block.
+    /// The pushes of the next block.
     pub(crate) fn of_next(&self) -> Vec<(ReplicaId, Push)> {
         self.lock().blocks.of_next().map(|(replica, push)| (replica, push.clone())).collect()
     }
@@ -92,17 +92,17 @@ impl Inbox {
         is_sent
     }
 
-    /// Forgets what a node has sent as the body of the next block: it has turned out wrong.
+    /// Drops a node's body of the next block, which has proved wrong.
     pub(crate) fn drop_body(&self, replica: ReplicaId) {
         self.lock().blocks.drop_body(replica);
     }
 
-    /// Goes on to the block after the next one, with a window of so many blocks.
+    /// Moves to the following block, with a window of `window_blocks`.
     pub(crate) fn advance(&self, window_blocks: u64) {
         self.lock().blocks.advance(window_blocks);
     }
 
-    /// Goes on to this block, a later one, with a window of so many blocks.
+    /// Moves forward to block `number`, with a window of `window_blocks`.
     pub(crate) fn skip_to(&self, number: u64, window_blocks: u64) {
         let blocks = &mut self.lock().blocks;
         while blocks.next() < number {
@@ -122,13 +122,13 @@ impl Inbox {
         }
     }
 
-    /// A new session knows nothing of what was said in the one before, nor does a node that has just joined the channel.
+    /// Subscribes again: a new session has no subscriptions, nor has a node that just joined the channel.
     pub(crate) fn on_connected(&self, node: &NodeHandle) {
         let mut state = self.lock();
         self.credit(&mut state, node);
     }
 
-    /// Says that no more is wanted. A node without a session has nothing to forget.
+    /// Unsubscribes at all nodes. A node without a session has no subscription.
     pub(crate) fn unsubscribe(&self) {
         let unsubscribe = ToNode::Unsubscribe { channel: self.channel.id().clone() }.encode();
         for node in &self.nodes {

@@ -1,7 +1,7 @@
-//! One node as the rest of the frontend sees it: a place to put frames, and what is known of it.
+//! The handle through which the frontend sends to one node.
 //!
-//! Frames can be put only while a session stands: what was meant for an old session never leaks into the next, which
-//! begins with what its node lacks.
+//! Frames are accepted only during a session. So frames for an old session never leak into the next, which begins with
+//! what its node lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,12 +18,9 @@ use tokio::sync::Notify;
 use crate::links::counters::NodeRecord;
 use crate::links::frame::ToNode;
 
-/// A node of the group.
 #[derive(Debug)]
 pub(crate) struct NodeHandle {
-    /// Its place in the view.
     pub(crate) replica: ReplicaId,
-    /// What has been seen of it.
     pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
@@ -46,7 +43,6 @@ impl NodeHandle {
         }
     }
 
-    /// Does a session stand?
     #[must_use]
     pub(crate) fn is_connected(&self) -> bool {
         self.record.connected.load(Ordering::Relaxed)
@@ -61,8 +57,7 @@ impl NodeHandle {
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
 
-    /// The node is known to be up. One such sign is remembered until it is needed, so one of long ago can cost one
-    /// attempt that comes early.
+    /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
     pub(crate) fn show_up(&self) {
         self.shown_up.notify_one();
     }
@@ -72,7 +67,7 @@ impl NodeHandle {
         self.shown_up.notified().await;
     }
 
-    /// A session stands from now on; gives the outbox that its writer drains.
+    /// Starts a session, and returns the outbox that its writer drains.
     pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));
@@ -81,7 +76,6 @@ impl NodeHandle {
         outbox
     }
 
-    /// The session is over.
     pub(crate) fn close(&self) {
         self.outbox.store(None);
         self.record.connected.store(false, Ordering::Relaxed);

@@ -1,8 +1,8 @@
-//! The connection to one node: made, kept, and made again.
+//! Keeps a session with one node, reconnecting when it ends.
 //!
-//! One task per node, so that a node that is down, slow or silent is its own problem only. Everything that is sent comes
-//! out of the session's outbox, which nobody waits for; everything that is read goes to the relay or to the channels. A
-//! session begins with what the node lacks: its subscriptions here, its requests in the relay.
+//! Each node has its own task, so a node that is down, slow or silent delays no other. Outgoing frames come from the
+//! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. A session begins with
+//! what the node lacks: its subscriptions from here, its requests from the relay.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,12 +37,12 @@ use crate::release::{Notice, RELEASE_NOTICE};
 pub(crate) enum Transport {
     /// By TLS over TCP, again and again.
     Dial {
-        /// Says where, and by which key the node is known.
+        /// Gives the node's address and pinned key.
         directory: Arc<Directory>,
         /// Shown to the node.
         identity: TlsIdentity,
     },
-    /// It is this process: once.
+    /// To the node in this process, without reconnecting.
     InProcess(DuplexStream),
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct NodeLink {
     pub(crate) stop: CancellationToken,
 }
 
-/// Why a session ended, or never stood.
+/// Why a session ended, or never began.
 #[derive(Debug, thiserror::Error)]
 enum LinkError {
     #[error("cannot connect: {0}")]
@@ -120,7 +120,7 @@ impl NodeLink {
         self.session(stream, takes_notices.then(|| Notice::in_session(Level::FIRST).encode())).await
     }
 
-    /// One session, from Hello until it ends. It never ends well: a node has no reason to leave.
+    /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
     async fn session<IO>(&self, stream: IO, notice: Option<Bytes>) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
@@ -205,7 +205,7 @@ impl NodeLink {
         Ok(())
     }
 
-    /// A relay that has ended needs to know nothing.
+    /// A relay that has ended needs no events.
     async fn tell_relay(&self, event: LinkEvent) {
         drop(self.relay.send(event).await);
     }
@@ -228,7 +228,7 @@ impl NodeLink {
     }
 }
 
-/// What there is only while a session stands.
+/// The resources of an established session.
 struct OpenSession {
     outbox: Arc<Outbox>,
     writer: Writer,
@@ -244,7 +244,8 @@ impl Drop for Writer {
 }
 
 impl OpenSession {
-    /// The outbox exists before anybody is told, so nothing they send is lost.
+    /// Opens the outbox before the subscriptions and the relay learn of the session, so that none of their frames is
+    /// lost.
     async fn begin<W>(link: &NodeLink, writing: W) -> Self
     where
         W: AsyncWrite + Unpin + Send + 'static,
@@ -266,7 +267,7 @@ impl OpenSession {
     }
 }
 
-/// In a full outbox there is enough for the node to react to, and these frames are sent again.
+/// A full outbox drops these frames: the node has enough to answer, and they are sent again.
 fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
     for frame in frames {
         let _ = outbox.push(frame);

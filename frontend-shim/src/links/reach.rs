@@ -1,4 +1,4 @@
-//! Which consenters of a coming configuration are in reach: a channel is not given to consenters that cannot go on with it.
+//! Checks that enough consenters of a new configuration are reachable to continue a channel.
 
 use std::time::Duration;
 
@@ -11,20 +11,19 @@ use replica_host::net::directory::Directory;
 use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
 
-/// What was found.
 #[derive(Debug)]
 pub(crate) struct Reach {
     /// The coming group.
     view: View,
-    /// Who of it is in reach.
+    /// Its reachable members.
     there: Voters,
-    /// Who is not, for people.
+    /// The names of the others, for the refusal.
     missing: Vec<String>,
 }
 
-/// A consenter is in reach if there is a session with it as a present member, or if it can be dialled and shows the TLS key that
-/// the configuration gives it. Members without a session are dialled too: theirs may just be on its way, as after a crash or a
-/// move.
+/// A consenter is in reach if there is a session with it as a present member, or if it can be dialled and shows the TLS
+/// key that the configuration gives it. Members without a session are dialled too: theirs may just be on its way, as
+/// after a crash or a move.
 pub(crate) async fn reach(
     group: &OrderingGroup,
     connected: &[ReplicaId],
@@ -48,11 +47,11 @@ pub(crate) async fn reach(
 }
 
 impl Reach {
-    /// A new group begins with a quorum; one that tolerates no fault hears everybody before it says anything (PROTOCOL.md, A
-    /// lost disk).
+    /// A new group needs a quorum to begin. One that tolerates no fault needs all its members
+    /// (PROTOCOL.md#durability-checkpoints-state-transfer, A lost disk).
     ///
     /// # Errors
-    /// They could not order anything.
+    /// The reachable consenters could not order anything.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.view.is_founding_quorum(self.there) {
             return Ok(());

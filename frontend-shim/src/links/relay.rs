@@ -1,9 +1,11 @@
 //! Carries envelopes to the nodes: the frontend as a client of Mod-SMaRt.
 //!
-//! Envelopes that wait together are bundled into one request, configurations in commands of their own; what does not fill one
-//! waits for more only while the nodes are slow to acknowledge ([`frontend_client::batching_delay`]). A client's future completes when `f + 1` nodes hold its request durably ([`frontend_client::in_flight`]).
-//! What is taken and not yet acknowledged is bounded in bytes, and past the bound, or with too few nodes in reach, a
-//! client is refused at once. A client that gives up does not take its envelope back: once sent, it stays until it is acknowledged.
+//! Waiting envelopes are batched into one request; configurations get commands of their own. A partial batch waits only
+//! as long as `frontend-client`'s batching delay says. A client's future completes when `f + 1` nodes hold its request
+//! durably ([`frontend_client::in_flight`]).
+//!
+//! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until it is acknowledged.
 //!
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
@@ -42,7 +44,7 @@ pub(crate) struct Relay {
     counters: Arc<RelayCounters>,
 }
 
-/// What has become of envelopes, for the status page.
+/// Counts of envelopes, for the status page.
 #[derive(Debug, Default)]
 pub(crate) struct RelayCounters {
     pub(crate) requests: Arc<RequestCounters>,
@@ -54,9 +56,9 @@ pub(crate) struct RelayCounters {
 /// What links tell the relay.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
-    /// A session with this node stands.
+    /// A session with this node has begun.
     Connected(ReplicaId),
-    /// It is over.
+    /// The session has ended.
     Disconnected(ReplicaId),
     /// A node has answered a request.
     Answer(ReplicaId, RequestAnswer),
@@ -68,7 +70,7 @@ pub(crate) struct RelayTask {
     links: mpsc::Receiver<LinkEvent>,
     queue: VecDeque<Waiting>,
     queued_bytes: usize,
-    /// Until when the queue waits to become a larger bundle.
+    /// Until when the queue waits to become a larger batch.
     batches_until: Option<Instant>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
@@ -182,7 +184,7 @@ impl Submit for Relay {
 }
 
 impl RelayTask {
-    /// Runs until `stop`, or until nobody can submit any more. Who still waits then learns that the relay has closed.
+    /// Runs until `stop`, or until all senders are dropped. Waiting clients then learn that the relay has closed.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
@@ -222,7 +224,8 @@ impl RelayTask {
         }
     }
 
-    /// Nothing above the last number is ever open again in this group, so another session would be refused like this one.
+    /// Nothing above the last number is ever open again in this group, so another session would be refused like this
+    /// one.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
@@ -243,7 +246,7 @@ impl RelayTask {
     fn on_held(&self, waiters: Vec<Waiter>) {
         self.counters.held.fetch_add(waiters.len() as u64, Ordering::Relaxed);
         for waiter in waiters {
-            // A client that has gone does not want to know.
+            // The client may have gone.
             let _ = waiter.done.send(());
         }
     }
@@ -273,7 +276,7 @@ impl RelayTask {
         }
     }
 
-    /// What was not sent by the time its client was told so is not sent any more, and makes room.
+    /// Drops unsent envelopes whose clients have timed out, which frees their room.
     fn forget_given_up(&mut self, now: Instant) {
         while self.queue.front().is_some_and(|oldest| oldest.since + SUBMIT_TIMEOUT <= now) {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
@@ -281,7 +284,7 @@ impl RelayTask {
     }
 }
 
-/// The first always does: what was admitted is within the bounds of a request's body.
+/// The first envelope always fits: admission keeps it within the bounds of a request's body.
 fn fits(batch: &BundleBuilder, next: &Waiting) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
@@ -338,7 +341,7 @@ mod tests {
         task.table.unheld().next().unwrap().value().id
     }
 
-    /// The node says that the session has ended. Gives back the number of the one that stands `later`.
+    /// Lets the node end the session. Returns the session's number after the time `later`.
     fn refuse(task: &mut RelayTask, later: Duration) -> u64 {
         let RequestId { session, sequence, .. } = asked(task);
         let digest = task.table.unheld().next().unwrap().digest();

@@ -1,5 +1,7 @@
-//! Which frontend takes the envelopes of which channel: a process may serve channels of several ordering groups, and a
-//! channel may move from one to another. While it does, its envelopes wait here for a short time.
+//! Routes each channel's envelopes to the frontend of its ordering group.
+//!
+//! A process may serve several groups, and a channel may move between them. During a move its envelopes wait here for a
+//! short time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +20,7 @@ pub struct Router(Arc<Shared>);
 
 struct Shared {
     routes: ArcSwap<BTreeMap<ChannelId, Route>>,
-    // Taken by whoever changes the table; submitters never wait for it.
+    // Held while the table is changed; submitters never wait for it.
     change: Mutex<()>,
     /// Grows with every change.
     revision: watch::Sender<u64>,
@@ -56,7 +58,7 @@ impl Router {
         self.0.change(|routes| drop(routes.insert(channel, Route::Way(way))));
     }
 
-    /// Lets the envelopes of a channel wait until it has a way again, within bounds of time and memory.
+    /// Lets the envelopes of a channel wait until it has a route again, within bounds of time and memory.
     pub fn hold(&self, channel: ChannelId) {
         self.0.change(|routes| drop(routes.insert(channel, Route::Moving)));
     }
@@ -80,7 +82,7 @@ impl Shared {
         self.routes.load().get(channel).cloned()
     }
 
-    /// The way of a channel that is moving, once it has one; none if it is served no more.
+    /// Waits for the route of a moving channel; `None` if the channel is no longer served.
     async fn arrival(&self, channel: &ChannelId) -> Option<Arc<dyn Submit>> {
         let mut changes = self.revision.subscribe();
         loop {

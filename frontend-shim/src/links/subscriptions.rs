@@ -1,7 +1,7 @@
-//! The channels of a frontend as its links see them: where pushed blocks go, and what nodes say is open.
+//! Dispatches the nodes' messages to a frontend's channels.
 //!
-//! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes say that
-//! it is open and began with the same block as here: one of them is correct.
+//! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
+//! as open with the same genesis block as here: one of them is correct.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -28,10 +28,10 @@ pub(crate) struct Subscriptions {
 #[derive(Debug)]
 struct State {
     inboxes: BTreeMap<ChannelId, Arc<Inbox>>,
-    /// For each replica, the channels it says are open with the block they began with. Also channels that we do not
-    /// have yet: a node says it once.
+    /// For each replica, the channels that it reports as open, with their genesis hashes. Also channels that we do not
+    /// have yet: a node reports each once.
     opened: Vec<BTreeMap<ChannelId, [u8; 32]>>,
-    /// For each replica, the highest level that it has said to be in force.
+    /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
 }
 
@@ -41,7 +41,7 @@ impl Subscriptions {
         Self { view, state: Mutex::new(State { inboxes: BTreeMap::new(), opened, levels }) }
     }
 
-    /// Subscribes to a channel at every node that there is a session with; the others follow when theirs stands. False
+    /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
     /// if it is subscribed to already.
     pub(crate) fn add(&self, inbox: Arc<Inbox>) -> bool {
         let id = inbox.channel().id().clone();
@@ -57,7 +57,7 @@ impl Subscriptions {
         true
     }
 
-    /// Lets go of a channel, at all nodes.
+    /// Unsubscribes from a channel at all nodes.
     pub(crate) fn remove(&self, id: &ChannelId) {
         let removed = self.lock().inboxes.remove(id);
         if let Some(inbox) = removed {
@@ -93,8 +93,8 @@ impl Subscriptions {
         }
     }
 
-    /// A node says that a channel has opened there. It may have joined it only now, and have passed over what it was asked
-    /// for before, so it is asked for the blocks again.
+    /// Handles a channel that has opened at a node. The node may have joined it only now and ignored the earlier
+    /// subscription, so that is repeated.
     pub(crate) fn on_opened(&self, node: &NodeHandle, opened: Opened) {
         if let Some(inbox) = self.note_opened(node, opened) {
             inbox.on_connected(node);
@@ -119,7 +119,7 @@ impl Subscriptions {
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
-    /// A node says which level is in force.
+    /// Records the level that a node reports as in force.
     pub(crate) fn on_level(&self, node: &NodeHandle, level: Level) {
         let (mut state, level) = (self.lock(), level.min(Level::HIGHEST));
         if level > state.levels[node.replica.index()] {
@@ -139,7 +139,7 @@ impl Subscriptions {
         let inbox = self.lock().inboxes.get(&push.channel).cloned();
         match inbox {
             Some(inbox) => inbox.put(node, push),
-            // Normal for a moment after a channel was removed here; otherwise a block that nobody asked for.
+            // Normal for a moment after a channel was removed here; otherwise a block that was not requested.
             None => node.record.complain(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
         }
     }

@@ -23,22 +23,22 @@ use self::file::Written;
 use crate::admission::authentication::Authentication;
 use crate::identity::local_msp::LocalMsp;
 
-/// What a frontend of its own is to do.
+/// The resolved settings of a standalone frontend.
 #[derive(Debug)]
 pub struct Settings {
     /// Where the blocks are kept.
     pub data_dir: PathBuf,
     /// Where the status is asked for.
     pub status_socket: Option<PathBuf>,
-    /// Whether the process tells what each stage of an envelope's way costs.
+    /// Whether the process reports the processor time of each stage.
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.
     pub stage_times_exact: bool,
-    /// Whom the nodes know us as.
+    /// The TLS identity towards the nodes.
     pub identity: TlsIdentity,
     /// What the results of configuration updates are signed with.
     pub msp: Option<LocalMsp>,
-    /// How strictly the times in what clients send are taken.
+    /// How strictly the times in what clients send are checked.
     pub authentication: Authentication,
     /// What the nodes share besides the channels' configurations.
     pub ordering: GroupSettings,
@@ -46,11 +46,11 @@ pub struct Settings {
     pub listeners: Vec<ListenerSettings>,
     /// The channels, by name.
     pub channels: BTreeMap<ChannelId, ChannelSettings>,
-    /// Where nodes are that are not where the channels' configurations say.
+    /// The addresses to dial instead of those in the channels' configurations.
     pub addresses: BTreeMap<String, String>,
 }
 
-/// One listener.
+/// A socket on which clients connect.
 #[derive(Debug)]
 pub enum ListenerSettings {
     /// A Unix socket.
@@ -59,23 +59,23 @@ pub enum ListenerSettings {
     Plain(SocketAddr),
     /// TCP with TLS.
     Tls {
-        /// Where.
+        /// The address to listen on.
         address: SocketAddr,
-        /// Our certificate there.
+        /// The certificate that clients are shown.
         identity: TlsIdentity,
         /// If client certificates are required: authorities besides those of the channels.
         client_authorities: Option<Vec<CertificateDer<'static>>>,
     },
 }
 
-/// One channel.
+/// A channel to serve, as its genesis block describes it.
 #[derive(Debug)]
 pub struct ChannelSettings {
     /// The genesis block as it was read, byte for byte.
     pub genesis: Bytes,
     /// The configuration in it.
     pub config: ChannelConfig,
-    /// Who orders the channel.
+    /// The group that orders the channel at first.
     pub group: OrderingGroup,
 }
 

@@ -1,8 +1,8 @@
-//! The frontends of a process of its own, one for each ordering group, and the channels that move between them.
+//! Runs one frontend for each ordering group of a standalone process.
 //!
-//! A channel moves when a certified config block names other consenters. Its envelopes wait until enough of the new nodes
-//! are in reach; what was acknowledged before is in the hands of the old ones. A frontend without channels ends after a
-//! while: until then clients may still hear from it.
+//! A channel moves when a certified config block names other consenters. Its envelopes wait until enough of the new
+//! nodes are reachable; the old nodes remain responsible for those acknowledged before. A frontend without channels
+//! ends after a while: until then it may still answer clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,7 +22,7 @@ use crate::channels::{Channel, ChannelState, Channels};
 use crate::links::frontend::{Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use crate::links::router::Router;
 
-/// The frontends at work. Clones share them.
+/// The running frontends. Clones share them.
 #[derive(Clone)]
 pub(crate) struct GroupFrontends(Arc<Shared>);
 
@@ -42,13 +42,13 @@ struct Shared {
 /// Why a channel cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Its ledger does not say who orders it.
+    /// Its consenters cannot be read from its ledger.
     #[error(transparent)]
     History(#[from] HistoryError),
     /// Its consenters cannot be a group.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The side towards the nodes.
+    /// The frontend towards the nodes cannot start or take the channel.
     #[error(transparent)]
     Frontend(#[from] FrontendError),
 }
@@ -87,7 +87,7 @@ impl GroupFrontends {
         self.0.running().values().cloned().collect()
     }
 
-    /// Ends all of them.
+    /// Stops all frontends.
     pub(crate) async fn stop(&self) {
         self.0.stop.cancel();
         for frontend in self.list() {
@@ -169,7 +169,7 @@ impl Shared {
         Ok(group)
     }
 
-    /// By then whoever submitted to it has an answer.
+    /// Stops an idle frontend after a delay in which all its submitters get an answer.
     fn end_when_idle(&self, group: GroupId) {
         let Some(frontend) = self.running().get(&group).filter(|frontend| frontend.is_idle()).cloned() else { return };
         let stop = self.stop.clone();

@@ -70,7 +70,7 @@ where
     Registry::default().with(Filter(filter, tables)).with(lines.event_format(Line(tables))).with(LibraryPace::default())
 }
 
-/// Applies a filter to released targets. It sees no fields, because no line of ours stands in a span.
+/// Applies a filter to released targets. It sees no fields, because no line of ours is inside a span.
 struct Filter(EnvFilter, &'static [TargetTable]);
 
 impl Layer<Registry> for Filter {

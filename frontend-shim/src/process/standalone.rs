@@ -1,4 +1,4 @@
-//! A frontend as a process of its own: channels on disk, a frontend for each ordering group, and listeners for clients.
+//! Starts the parts of a standalone frontend: ledgers, links to the nodes, listeners.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,12 +29,12 @@ use crate::release::{Stamp, is_unknown_format};
 /// Why the process cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StandaloneError {
-    /// The ledger of a channel.
+    /// The ledger of a channel cannot be opened.
     #[error("channel {channel}: {source}")]
     Ledger {
-        /// Which channel.
+        /// The channel that failed.
         channel: ChannelId,
-        /// What is wrong.
+        /// The underlying error.
         source: LedgerError,
     },
     /// Too many channels.
@@ -43,20 +43,20 @@ pub enum StandaloneError {
     /// A channel that cannot be served.
     #[error("channel {channel}: {source}")]
     Serve {
-        /// Which channel.
+        /// The channel that failed.
         channel: ChannelId,
-        /// What is wrong.
+        /// The underlying error.
         source: ServeError,
     },
-    /// Certificates of a listener.
+    /// The certificates of a listener cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// An address that cannot be listened on.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// Which one.
+        /// The TCP address or socket path.
         address: String,
-        /// Why not.
+        /// The operating system's error.
         source: io::Error,
     },
     /// No thread or socket.
@@ -64,7 +64,7 @@ pub enum StandaloneError {
     Io(#[from] io::Error),
 }
 
-/// A running process of this kind.
+/// A running standalone frontend.
 pub struct Standalone {
     frontends: GroupFrontends,
     addresses: Vec<SocketAddr>,
@@ -223,7 +223,7 @@ async fn listen(settings: Vec<ListenerSettings>, channels: &Channels) -> Result<
     Ok(listeners)
 }
 
-/// Clients of any organization of the channels (contract §1.2), or of these authorities.
+/// Clients of any organization of the channels (docs/fabric-contract.md#transport), or of these authorities.
 fn required(authorities: Vec<CertificateDer<'static>>, channels: &Channels) -> Result<ClientAuth, TlsError> {
     Ok(ClientAuth::Required(Arc::new(TrustedClients::following(channels.clone(), authorities)?)))
 }
@@ -235,7 +235,7 @@ fn ledger(data_dir: &Path, id: &ChannelId, channel: &ChannelSettings) -> Result<
     let begin = |ledger: &Ledger| ledger.append(0, channel.genesis.clone());
     let mut ledger = open()?;
     if begin(&ledger).is_err() && ledger.damage().is_some() {
-        // It is in a file that was not read: now it will be.
+        // The damage is in a segment that the start did not read. Opening again reads it.
         drop(ledger);
         ledger = open()?;
     }
@@ -271,8 +271,8 @@ async fn bind_tcp(address: SocketAddr) -> Result<TcpListener, StandaloneError> {
     TcpListener::bind(address).await.map_err(|source| StandaloneError::Listen { address: address.to_string(), source })
 }
 
-/// A socket that somebody answers on is in use; one that nobody does was left behind. Anything else is not ours to
-/// remove.
+/// Binds a Unix socket. A stale socket that refuses connections is removed first; a live one, or any other file, is
+/// left alone.
 fn bind_unix(path: &Path) -> Result<UnixListener, StandaloneError> {
     let failed = |source| StandaloneError::Listen { address: path.display().to_string(), source };
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());

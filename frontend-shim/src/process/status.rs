@@ -15,7 +15,7 @@ pub use crate::channels::traffic::{Counters, CountersReport};
 /// One channel in a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelReport {
-    /// Its name.
+    /// The channel's name.
     pub id: String,
     /// `opening`, `open`, `errored` or `closed`.
     pub state: String,
@@ -27,7 +27,7 @@ pub struct ChannelReport {
     pub tip: Option<String>,
     /// Sequence of the configuration in force.
     pub config_sequence: u64,
-    /// The first block that could not be read since the process started, and where it lies.
+    /// The first block that could not be read since the process started, and its position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
 }
@@ -41,7 +41,7 @@ pub struct StatusReport {
     pub complaints: Vec<String>,
     /// Every channel, by name.
     pub channels: Vec<ChannelReport>,
-    /// The client side.
+    /// The counters of clients' connections and requests.
     pub counters: CountersReport,
     /// What other parts of the process add, under their names.
     #[serde(default)]

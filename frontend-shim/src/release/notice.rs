@@ -1,7 +1,8 @@
-//! What one end of a link says about its release, over version 2 of either protocol.
+//! The notice in which one end of a link names its release, over version 2 of either protocol.
 //!
-//! A notice of an unknown kind is passed over, and so are bytes behind the known fields and numbers of unknown names: a later release adds them without
-//! asking. Anything that the other end must understand needs a new protocol name in the TLS handshake.
+//! Notices of unknown kinds, bytes after the known fields and numbers with unknown names are ignored, so a later
+//! release can add them freely. Anything that the other end must understand needs a new protocol name in the TLS
+//! handshake.
 
 use blockcutter::{Level, shared};
 use bytes::Bytes;
@@ -27,13 +28,13 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// Ours between a frontend and a node.
+    /// This release's notice between a frontend and a node.
     #[must_use]
     pub fn in_session(level: Level) -> Self {
         Self::new(level, shared::built_in(&Limits::default()))
     }
 
-    /// Ours among the members of a group with these limits.
+    /// This release's notice among the members of a group with these limits.
     #[must_use]
     pub fn among_members(limits: &Limits) -> Self {
         Self::new(Level::FIRST, shared::of_members(limits))
@@ -44,7 +45,7 @@ impl Notice {
         Self { release: VERSION.to_owned(), highest: Level::HIGHEST, level, shared }
     }
 
-    /// The first number that must be equal and is not, in words.
+    /// Describes the first shared number that differs between the two notices.
     #[must_use]
     pub fn difference(&self, theirs: &Self) -> Option<String> {
         self.shared.iter().find_map(|(name, here)| {
@@ -53,7 +54,7 @@ impl Notice {
         })
     }
 
-    /// Its frame.
+    /// Encodes the notice as a frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();

@@ -1,6 +1,7 @@
-//! The file `release.toml` of a data folder: the newest release that has used it, and what a reader must know.
+//! The file `release.toml` of a data folder, which names the newest release that has used it.
 //!
-//! A release that stores something which earlier ones must not even look at raises `layout` first. Unknown keys are ignored.
+//! A release that stores something which earlier ones must not even look at raises `layout` first. Unknown keys are
+//! ignored.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::VERSION;
 
-/// What a data folder says about who wrote it.
+/// The record of which release wrote a data folder.
 #[derive(Debug)]
 pub struct Stamp {
     dir: PathBuf,
@@ -32,7 +33,7 @@ impl Stamp {
     pub fn read(dir: &Path) -> io::Result<Self> {
         let file = dir.join(FILE);
         let found = match std::fs::read(&file) {
-            // Every other file has a version of its own, so a damaged stamp need not stop anybody.
+            // Every other file has a version of its own, so a damaged stamp need not stop the start.
             Ok(bytes) => toml::from_slice::<Written>(&bytes).ok(),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()))),

@@ -1,4 +1,4 @@
-//! Whether the creator of a request may read now, and may still (contract §1.4, step 5 and the loop for each block).
+//! Checks before each block that a request's creator may read it (docs/fabric-contract.md#deliver).
 
 use fabric_channel::filters;
 use fabric_proto::Envelope;
@@ -8,7 +8,7 @@ use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
 use crate::channels::Channel;
 
-/// The right of one request to be served. What was judged holds until the channel has another configuration; the
+/// The right of one request to be served. The policy's verdict holds until the channel has another configuration; the
 /// creator's certificate may expire at any time.
 pub(super) struct Access {
     request: Envelope,

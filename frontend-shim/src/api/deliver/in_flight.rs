@@ -1,8 +1,8 @@
-//! How much of one stream is on its way: handed to the connection, but not written.
+//! Bounds the bytes that one stream has handed to its connection but that are not written yet.
 //!
-//! Every block is handed over as bytes that tell when they are dropped, which the connection does once they are
-//! written. Until enough was written the stream takes no further block; so the memory behind a client that does not
-//! read is one block, or a few small ones, whatever the windows the client granted. When all streams together hold too much, it is a piece of one.
+//! Each block is handed over as bytes that signal when they are dropped, which the connection does after writing them.
+//! The stream takes no further block until enough is written. So a client that does not read costs one block or a few
+//! small ones, whatever windows it granted. When all streams together hold too much, it costs one piece of a block.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,7 +27,7 @@ impl InFlight {
         Self { bytes: AtomicUsize::new(0), written: Notify::new(), counters }
     }
 
-    /// Counts `message` as on its way until the last copy of the result is dropped. Keeps the block it is a part of
+    /// Counts `message` as in flight until the last copy of the result is dropped. Keeps the block it is a part of
     /// alive as long, so that other streams find it.
     pub fn track(self: &Arc<Self>, message: Bytes, block: Option<Arc<StoredBlock>>) -> Bytes {
         self.bytes.fetch_add(message.len(), Ordering::AcqRel);
@@ -38,7 +38,7 @@ impl InFlight {
     /// Waits until there is room for the next block.
     pub async fn settle(&self) {
         while self.bytes.load(Ordering::Acquire) >= DELIVER_BYTES_IN_FLIGHT {
-            // A notification that comes between the look and the wait is kept.
+            // A notification that comes between the check and the wait is kept.
             self.written.notified().await;
         }
     }

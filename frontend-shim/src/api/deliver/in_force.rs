@@ -15,7 +15,7 @@ pub(super) fn config_block_of(block: &StoredBlock) -> Result<u64, String> {
     metadata::last_config_index(&block).map_err(|error| error.to_string())
 }
 
-/// The sequence of the configuration in a config block. The configuration itself is passed over.
+/// The sequence of the configuration in a config block. The configuration itself is skipped.
 pub(super) fn governing_sequence(config_block: &StoredBlock) -> Result<u64, String> {
     let number = config_block.number;
     let block = Block::decode(config_block.encoded()).map_err(|error| error.to_string())?;

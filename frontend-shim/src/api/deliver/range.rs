@@ -1,4 +1,4 @@
-//! A range of blocks that is being served: which block comes next, and whether it may leave.
+//! Serves the blocks of one requested range.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::channels::traffic::CountedRequest;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::DELIVER_READS_MAX;
 
-/// A block on its way out.
+/// A block that is ready to be sent.
 pub(super) enum Block {
     /// Its message, and the block if that is a part of it: other streams find it as long as it is held.
     Whole(Bytes, Option<Arc<StoredBlock>>),
@@ -108,7 +108,7 @@ impl BlockRange {
         }
         self.wait_for_next().await?;
         if !self.is_current {
-            // Whom a later block has removed is not even given what came before it.
+            // A reader that a later config block has removed gets no earlier blocks either.
             let height = *self.certified.borrow();
             if !self.channel.governed().covers_height(height) {
                 let newest = self.read(height.saturating_sub(1)).await?;
@@ -157,8 +157,8 @@ impl BlockRange {
         }
     }
 
-    /// Waits until the configuration that governs this block is in force here: a reader whom it removes must not be
-    /// judged by the one before. Blocks may be in the ledger earlier, after a restart for one.
+    /// Waits until the configuration that governs this block is in force here, so that a reader that it removes is not
+    /// checked against the older one. Blocks may reach the ledger earlier, for example after a restart.
     async fn wait_for_config(&mut self, block: &StoredBlock) -> Result<(), Status> {
         let unusable = |why: String| {
             error!(channel = %self.channel.id(), number = block.number, "no configuration for a block: {why}");
@@ -213,7 +213,7 @@ impl BlockRange {
             return Ok(block);
         }
         let ledger = Arc::clone(self.channel.ledger());
-        // A task waits for the turn, so that none is granted to a stream that nobody looks at.
+        // A task waits for the permit, so that none is granted to a stream that is not polled.
         let reading = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = READS.acquire().await;
             let read = tokio::task::spawn_blocking(move || (ledger.read(number), turn)).await;
@@ -230,8 +230,8 @@ impl BlockRange {
     }
 }
 
-/// Turns to read a block from the disk. It is read whole, and only then is it known whether it may stay in memory.
+/// Permits to read a block from the disk. A block is read whole before it is known whether it may stay in memory.
 static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
-/// How long a reader waits for a configuration before that is worth a line.
+/// How long a reader waits for a configuration before a warning is logged.
 const CONFIG_WARNING_AFTER: Duration = Duration::from_secs(30);

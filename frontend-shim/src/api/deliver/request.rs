@@ -1,4 +1,4 @@
-//! One Deliver request: what is checked before a position is looked at, in the order of contract §1.4.
+//! The checks of a Deliver request that precede its positions, in Fabric's order (docs/fabric-contract.md#deliver).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -24,7 +24,7 @@ pub struct ClientConnection {
     pub address: String,
     /// How its requests are tied to its TLS certificate.
     pub binding: TlsBinding,
-    /// Whom its envelopes count for where clients are slowed down; nobody without a certificate that was verified.
+    /// The identity under which its envelopes are throttled; `None` without a verified certificate.
     pub throttled_as: Option<ThrottledAs>,
 }
 
@@ -35,7 +35,8 @@ impl ClientConnection {
         Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None }
     }
 
-    /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in DER.
+    /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in
+    /// DER.
     #[must_use]
     pub fn over_tls(address: impl Into<String>, certificate: &[u8]) -> Self {
         Self {
@@ -46,7 +47,7 @@ impl ClientConnection {
     }
 }
 
-/// Whether requests must name the client's TLS certificate (contract §1.4: only with mutual TLS).
+/// Whether requests must name the client's TLS certificate (only with mutual TLS, docs/fabric-contract.md#deliver).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsBinding {
     /// No TLS, or the listener does not require client certificates.
@@ -83,7 +84,7 @@ pub(super) fn open(
     Ok((envelope, channel))
 }
 
-/// The next ones: what is sought, and whether the channel is in a state to serve it.
+/// The next checks: the seek info, and whether the channel's state allows serving it.
 pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<SeekInfo, RequestReject> {
     let seek = SeekInfo::decode(envelope.data().clone()).map_err(RequestReject::SeekInfo)?;
     if !channel.state().is_served(is_strict(&seek)) {

@@ -1,4 +1,4 @@
-//! One client connection after another: HTTP/2 with the transport parameters of contract §1.2.
+//! Serves client connections with HTTP/2 (docs/fabric-contract.md#transport).
 
 use std::future::Future;
 use std::io;
@@ -75,7 +75,7 @@ impl Service {
         let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
             Some(Ok(Ok(first))) if !first.is_empty() => {}
-            // Whoever connects and says nothing is a probe, or not worth a place.
+            // A client that connects and sends nothing is a probe, or not worth a slot.
             _ => return,
         }
         self.counters.on_connection_opened();
@@ -110,7 +110,7 @@ impl Service {
     }
 }
 
-/// A listener, with what log lines call its clients.
+/// A listener that also names its clients for log lines.
 trait Accept: Sync {
     type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 

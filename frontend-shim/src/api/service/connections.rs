@@ -1,8 +1,9 @@
-//! The connections that are served, and their streams: so many at a time, and half of them for one host.
+//! Bounds the number of connections and streams; one host may have half of each.
 //!
-//! A connection without a stream gives way when there is no place for a new one. Clients of gRPC are told so and connect again when they have something
-//! to say, so idle connections harm nobody, whoever holds them. Streams cost a stranger nothing, so they do not keep his place: until a policy has accepted
-//! one of its messages, a connection gives way to new connections and to the streams of others.
+//! A connection without a stream is evicted when a new one finds no slot. gRPC clients are notified and reconnect when
+//! they need to, so idle connections do no harm. Anyone can open streams, so they do not protect an unauthorised
+//! connection: until a policy has accepted one of its messages, it is evicted for new connections and for the streams
+//! of others.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,7 +32,7 @@ struct Served {
     last: u64,
 }
 
-/// A connection that has a place.
+/// A connection that has a slot.
 #[derive(Debug)]
 pub(super) struct Connection {
     streams: Mutex<Streams>,
@@ -48,7 +49,7 @@ struct Streams {
     idle_since: Instant,
 }
 
-/// The place of a connection; dropping gives it back.
+/// The slot of a connection; dropping releases it.
 #[derive(Debug)]
 pub(super) struct Place {
     connections: Arc<Connections>,
@@ -74,7 +75,8 @@ impl Connections {
         })
     }
 
-    /// Gives a place to a connection, if need be that of the one that has been idle for longest. `None` if all are in use.
+    /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. `None` if all are in
+    /// use.
     pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Option<Place> {
         let place = take_place(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
@@ -87,7 +89,8 @@ impl Connections {
         Some(Place { connections: Arc::clone(self), number, connection, _place: place })
     }
 
-    /// Gives a place to a stream, if need be one of the stranger who has most. `None` if all are in use.
+    /// Gives a stream a slot, if necessary by evicting the unauthorised connection with most streams. `None` if all are
+    /// in use.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
         let make_room = |lack| self.evict_unauthorised_for(&connection, lack);
         let place = take_place(&self.streams, connection.sender.host, make_room).await?;
@@ -95,7 +98,7 @@ impl Connections {
         Some(OpenStream { connection, _place: place })
     }
 
-    /// Counts a connection that had no place, and says how many there were.
+    /// Counts a refused connection, and returns the total.
     pub fn count_refused(&self) -> u64 {
         self.refused.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -108,7 +111,8 @@ impl Connections {
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
-    /// Ends the connection of the stranger who has most streams. For another stranger only if that is its first stream, or they would end each other for ever.
+    /// Ends the unauthorised connection with most streams. Another unauthorised connection causes that only for its
+    /// first stream, or they would evict each other for ever.
     fn evict_unauthorised_for(&self, asking: &Connection, lack: Lack) -> bool {
         if asking.sender.authorisation.is_unauthorised() && asking.streams().open > 0 {
             return false;
@@ -127,7 +131,7 @@ impl Connections {
     }
 }
 
-/// A free place, or one that comes free soon because `make_room` has ended somebody.
+/// A free slot, or one that is freed soon because `make_room` has evicted a connection.
 async fn take_place(places: &Arc<Allowance>, host: Host, make_room: impl FnOnce(Lack) -> bool) -> Option<Share> {
     match places.take(host, 1) {
         Ok(place) => return Some(place),
@@ -144,14 +148,14 @@ async fn take_place(places: &Arc<Allowance>, host: Host, make_room: impl FnOnce(
 }
 
 impl Served {
-    /// Those whose end would help, and who are not to end anyway.
+    /// The connections whose eviction would help and that are not ending already.
     fn in_the_way(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
         self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
     }
 }
 
 impl Connection {
-    /// `None` if it is in use. A stranger's never was, whatever streams it has.
+    /// `None` if it is in use. An unauthorised connection counts as idle from its start, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
         if self.sender.authorisation.is_unauthorised() {
             return Some(self.since);
@@ -181,6 +185,6 @@ impl Drop for Place {
 
 /// A connection is not idle as soon as it has no stream: the first or the next may be on its way.
 const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
-/// How long a new connection or stream waits for the place of another: longer than that one may take to end.
+/// How long a new connection or stream waits for the slot of another: longer than that one may take to end.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
 const PLACE_SOUGHT_EVERY: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! `grpc.health.v1.Health/Check`: every service of ours is serving as long as somebody answers.
+//! `grpc.health.v1.Health/Check`: every service of ours is serving as long as the process answers.
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
@@ -32,7 +32,7 @@ struct CheckRequest {
     service: String,
 }
 
-/// What may be asked for; nothing means the whole server.
+/// The known service names; the empty one means the whole server.
 const KNOWN: [&str; 3] = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
 /// `HealthCheckResponse{status: SERVING}`.
 const SERVING: &[u8] = &[0x08, 0x01];

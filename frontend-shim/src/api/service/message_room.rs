@@ -1,8 +1,8 @@
-//! The memory for messages of clients that are under way: announced but not whole, or whole and waiting to be judged.
+//! The memory for client messages under way: partly received, or complete and waiting for validation.
 //!
-//! Bounded in bytes for the process and for each host. A message has room for all of its bytes before any of them is kept, so those that have begun can
-//! end. Short messages have room of their own, which long ones cannot take. A message that does not go on is given up after a while, and sooner when
-//! others need its room.
+//! It is bounded in bytes for the process and for each host. A message reserves its whole length before any byte is
+//! kept, so every started message can finish. Short messages have their own quota, which long ones cannot take. A
+//! stalled message is dropped after a timeout, which is shorter when others need its room.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::limits::{
     STREAM_WINDOW_BYTES,
 };
 
-/// The room of one process.
+/// The message quotas of one process.
 #[derive(Debug)]
 pub(super) struct MessageRoom {
     short: Arc<Allowance>,
@@ -30,7 +30,7 @@ pub(super) struct MessageRoom {
     unfinished: Mutex<UnfinishedMessages>,
 }
 
-/// The connection that messages come over. Clones are the same.
+/// The connection that messages come over. Clones share its state.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
@@ -45,7 +45,7 @@ impl Sender {
     }
 }
 
-/// For how long a message may stand still.
+/// How long a message may stall.
 #[derive(Clone, Copy, Debug)]
 struct StallTimeouts {
     usual: Duration,
@@ -55,9 +55,9 @@ struct StallTimeouts {
 #[derive(Debug)]
 struct UnfinishedMessages {
     all: Vec<Weak<Unfinished>>,
-    /// Those that have ended are swept when there are so many.
+    /// The length at which ended messages are swept.
     swept_at: usize,
-    /// When somebody last looked for one that stands still.
+    /// The time of the last search for stalled messages.
     searched: Instant,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Unfinished {
 struct Part {
     bytes: BytesMut,
     share: Share,
-    /// When it last went on, and how far it had come.
+    /// The time and length of its last progress.
     step: (Instant, usize),
 }
 
@@ -121,7 +121,8 @@ impl MessageRoom {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Room to wait for room, unread. There is none for a stranger: what is not read stays in buffers of the connection, which nobody counts.
+    /// Room for a message to wait unread. An unauthorised connection gets none: unread bytes stay in the connection's
+    /// buffers, which are not accounted.
     pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
             return None;
@@ -143,13 +144,13 @@ impl MessageRoom {
         message
     }
 
-    /// How long until a message is given up that does not go on. Nothing if that is now.
+    /// The time until a stalled message is given up; `None` if that is now.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
         let still = message.stalled_for()?;
         self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Gives up messages that stand still, of those whose room is needed.
+    /// Gives up the stalled messages whose room is needed.
     fn make_room(&self, allowance: &Arc<Allowance>, lack: Lack) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
@@ -196,11 +197,11 @@ impl Unfinished {
 
 /// What a message takes besides its bytes.
 const OVERHEAD_BYTES: usize = 512;
-/// A message that comes in so many steps, each just in time, is the slowest there is.
+/// The slowest possible message arrives in this many steps, each just in time.
 const STEPS_MAX: usize = 16;
-/// From one search for messages that stand still to the next.
+/// The least interval between searches for stalled messages.
 const SEARCHES_APART: Duration = Duration::from_millis(100);
-/// So few are never worth a sweep.
+/// Fewer entries are not worth a sweep.
 const SWEPT_MIN: usize = 1024;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Takes the messages out of the body of a gRPC request.
 //!
-//! Each gives its length first. It is kept only if it can be of any use at that length, and if there is [room](MessageRoom) for it; then it is copied
-//! once, into a buffer of its own, since what the connection gives are parts of larger ones. One that is too long is passed over and not kept, so that
-//! its sender is still answered in the words of its service.
+//! Each message announces its length. It is kept only if that length can be of use and there is [room](MessageRoom) for
+//! it. It is then copied once into its own buffer, because the connection yields slices of larger buffers. A message
+//! that is too long is discarded, and its sender still gets the answer of its service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct Messages<B = Incoming> {
 pub(super) struct Bounds {
     /// Longer ones end the stream, as at Fabric's server.
     pub bytes_max: usize,
-    /// Longer ones are passed over.
+    /// Longer ones are discarded.
     pub useful: Useful,
 }
 
@@ -65,11 +65,11 @@ impl Useful {
     }
 }
 
-/// How far the next message is.
+/// The progress of the next message.
 enum Next {
     /// Its flag and length, of which so many bytes are there.
     Head([u8; HEAD_BYTES], usize),
-    /// It has no room yet, but some to wait.
+    /// It waits for room, and holds a share of the quota for waiting.
     Waiting {
         length: usize,
         _place: Option<[Share; 2]>,
@@ -185,14 +185,14 @@ where
         }
     }
 
-    /// The next bytes, or the end. Ends a message that does not go on.
+    /// The next bytes, or the end. Gives up a stalled message.
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
             let Some(body) = &mut self.body else { return Poll::Ready(Ok(None)) };
             match Pin::new(body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) if !data.is_empty() => return Poll::Ready(Ok(Some(data))),
-                    // Trailers say nothing to a server.
+                    // A server ignores trailers.
                     _ => {}
                 },
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(Status::from_error(error.into()))),
@@ -277,7 +277,8 @@ mod tests {
     use crate::api::allowance::Host;
     use crate::api::grpc_frame::frame;
 
-    /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were passed over, and an error at most.
+    /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were discarded,
+    /// and an error at most.
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
         let pieces: Vec<_> =
             body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();

@@ -1,5 +1,7 @@
-//! What the operator may choose about connections and messages of clients: Fabric's `General.MaxRecvMsgSize`, `MaxSendMsgSize`,
-//! `ConnectionTimeout` and `Keepalive` (contract §1.2).
+//! The operator's limits for client connections.
+//!
+//! They are Fabric's `General.MaxRecvMsgSize`, `MaxSendMsgSize`, `ConnectionTimeout` and `Keepalive`
+//! (docs/fabric-contract.md#transport).
 
 use std::time::Duration;
 
@@ -18,9 +20,9 @@ pub struct TransportLimits {
     pub send_bytes_max: usize,
     /// How long a new connection may stay silent.
     pub preface_timeout: Duration,
-    /// How long a connection may be idle before the client is asked whether it is still there.
+    /// How long a connection may be idle before the client is pinged.
     pub keepalive_interval: Duration,
-    /// How long the client has to answer that.
+    /// How long the client has to answer a ping.
     pub keepalive_timeout: Duration,
 }
 
@@ -37,7 +39,8 @@ impl Default for TransportLimits {
 }
 
 impl TransportLimits {
-    /// Ends a stream of framed messages, some of them in pieces, at one that is too long to be sent, in the words of Fabric's server.
+    /// Ends a stream of framed messages, some of them in pieces, at one that is too long to be sent, with the error
+    /// text of Fabric's server.
     pub(super) fn bound_sent<S>(self, pieces: S) -> impl Stream<Item = Result<Bytes, tonic::Status>> + Send + use<S>
     where
         S: Stream<Item = Result<Bytes, tonic::Status>> + Send,

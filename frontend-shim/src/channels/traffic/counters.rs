@@ -35,7 +35,7 @@ impl Counters {
         add_one(&self.deliver_streams_opened);
     }
 
-    /// A Deliver stream ended, whoever ended it.
+    /// A Deliver stream ended, for any reason.
     pub(crate) fn on_deliver_closed(&self) {
         add_one(&self.deliver_streams_closed);
     }
@@ -65,12 +65,12 @@ impl Counters {
         add_one(&self.connections_closed);
     }
 
-    /// What is counted with no channel, because it names none of this process.
+    /// The counts of requests that name no channel of this process.
     pub(crate) const fn unknown_traffic(&self) -> &ChannelTraffic {
         &self.unknown
     }
 
-    /// The counts of every channel in the order of their names, and behind them those of what names none.
+    /// The counts of every channel in the order of their names, followed by those for unknown channels.
     #[must_use]
     pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
         let channels = channels.list();

@@ -4,7 +4,7 @@ use block_store::certificate::VerifierError;
 use block_store::consenter_history::HistoryError;
 use block_store::ledger::LedgerError;
 
-/// Why a collector cannot go on. Our environment's fault, or the end of the channel in this group.
+/// A local failure, or the end of the channel in this group.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CollectorError {
     #[error(transparent)]

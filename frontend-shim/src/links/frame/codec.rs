@@ -61,7 +61,7 @@ impl ToNode {
     /// Reads a message out of a frame.
     ///
     /// # Errors
-    /// The frame holds none; nothing good follows from such a sender.
+    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload.clone());
         let message = match frame.kind {
@@ -133,7 +133,7 @@ impl ToFrontend {
     /// Reads a message out of a frame.
     ///
     /// # Errors
-    /// The frame holds none; nothing good follows from such a sender.
+    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload);
         let message = match frame.kind {

@@ -17,9 +17,9 @@ pub enum SettingsError {
     /// A file that cannot be read.
     #[error("{}: {source}", path.display())]
     Unreadable {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
     /// Not the TOML that is documented.
@@ -30,25 +30,25 @@ pub enum SettingsError {
         /// What is wrong, and where.
         source: Box<toml::de::Error>,
     },
-    /// A certificate or key.
+    /// A TLS certificate or key cannot be loaded.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The local MSP.
+    /// The local MSP cannot be loaded.
     #[error(transparent)]
     Msp(#[from] KeyError),
     /// A listener with neither or both of `tcp` and `unix`, or with TLS on a Unix socket.
     #[error("listener {0}: exactly one of `tcp` and `unix` is needed, and `tls` goes with `tcp` only")]
     Listener(usize),
-    /// Nobody could connect.
+    /// No listener is configured.
     #[error("there is no [[listen]]")]
     NoListener,
-    /// Nothing could be served.
+    /// No channel is configured.
     #[error("there is no [[channel]]")]
     NoChannel,
     /// A genesis file that is not a block.
     #[error("{}: not a block: {source}", path.display())]
     Block {
-        /// Which file.
+        /// The path of the genesis block.
         path: PathBuf,
         /// What the decoder said.
         source: prost::DecodeError,
@@ -56,7 +56,7 @@ pub enum SettingsError {
     /// A block that no channel begins with.
     #[error("{}: block {number} is not a genesis block, which has number 0", path.display())]
     NotGenesis {
-        /// Which file.
+        /// The path of the genesis block.
         path: PathBuf,
         /// The block's number.
         number: u64,
@@ -64,17 +64,17 @@ pub enum SettingsError {
     /// A genesis block of a channel that cannot be ordered.
     #[error("{}: {source}", path.display())]
     Config {
-        /// Which file.
+        /// The path of the genesis block.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: Box<ConfigError>,
     },
     /// Consenters that are no ordering group.
     #[error("{}: {source}", path.display())]
     Group {
-        /// Which file.
+        /// The path of the genesis block.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: GroupError,
     },
     /// Settings of the nodes that contradict themselves.
@@ -92,7 +92,7 @@ pub enum SettingsError {
     Twice {
         /// The second file.
         path: PathBuf,
-        /// The channel.
+        /// The channel that both blocks name.
         channel: ChannelId,
     },
 }

@@ -22,11 +22,11 @@ pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {
     Ok(serde_json::from_slice(&body)?)
 }
 
-/// Asks the process that listens on the Unix socket `path` to do something, by the route that stands for it. Gives what it
-/// says about it, and whether it did it.
+/// Asks the process that listens on the Unix socket `path` to run the command at `route`. Returns its answer: `Ok` if
+/// it ran the command, `Err` if it refused.
 ///
 /// # Errors
-/// [`FetchError`]; not that it refused.
+/// [`FetchError`]; a refusal is none.
 pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
     let (code, body) = ask(path, Method::POST, route).await?;
     let text = String::from_utf8_lossy(&body).into_owned();
@@ -54,7 +54,7 @@ async fn ask(path: &Path, method: Method, route: &str) -> Result<(StatusCode, by
 /// Why there is no report.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// Nobody answers there.
+    /// No process answers on the socket.
     #[error("nobody answers on {path}: {source}")]
     Unreachable {
         /// The socket.

@@ -22,15 +22,15 @@ pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
 /// Answers status requests on `listener` until it fails. Ends when its task is dropped.
 ///
 /// # Errors
-/// What the listener says.
+/// The listener has failed.
 pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()> {
     serve_with(listener, report, Router::new()).await
 }
 
-/// The same, with what else the process answers there.
+/// Like [`serve`], with further routes of the process.
 ///
 /// # Errors
-/// What the listener says.
+/// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
     let router = Router::new().route("/status", get(on_status)).route("/healthz", get(on_healthz)).with_state(report);
     axum::serve(listener, router.merge(others)).await

@@ -1,4 +1,4 @@
-//! Configuration updates from a client's stream into force: wrapping, two that race, what nobody takes.
+//! Configuration updates, from a client's stream into force.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::support::chain::{CHANNEL, header_of, orderer, signed, writer};
 use crate::support::sequencer::Sequencer;
 use crate::support::server::{Accepting, PATIENCE, Server, envelopes};
 
-/// A channel whose elements anybody may change who may write, with a cluster of one behind it.
+/// A channel whose elements every writer may change, with a cluster of one behind it.
 async fn world() -> (Server, Arc<Sequencer>) {
     let mut server = Server::new(1, Arc::new(Accepting));
     let mut tree = server.channel.config().bundle().tree().clone();
@@ -35,7 +35,7 @@ async fn world() -> (Server, Arc<Sequencer>) {
     (server, sequencer)
 }
 
-/// Satisfied by nobody's signature.
+/// Satisfied without any signature.
 fn free_admins(group: &mut Group) {
     let rule = SignaturePolicy { r#type: Some(Type::NOutOf(NOutOf::default())) };
     let policy = SignaturePolicyEnvelope { version: 0, rule: Some(rule), identities: Vec::new() };
@@ -172,7 +172,7 @@ async fn an_update_that_was_overtaken_is_offered_until_the_nodes_are_in_reach() 
 async fn updates_that_are_under_way_are_bounded_in_bytes() {
     let (server, sequencer) = world().await;
     let config = server.channel.config();
-    // Signatures that nobody needs make it large.
+    // Superfluous signatures make it large.
     let padding = ConfigSignature { signature_header: Bytes::new(), signature: vec![1; 1 << 20].into() };
     let values = || vec![("BatchTimeout", changed(&config, "BatchTimeout", &timeout("7s")))];
     let large = update_with(values(), Vec::new(), vec![padding.clone(), padding]);

@@ -1,8 +1,10 @@
-//! Our answers to Broadcast against those of real Fabric orderers: every case of the corpus `wire` that sends envelopes.
+//! Our answers to Broadcast against those of real Fabric orderers: every case of the corpus `wire` that sends
+//! envelopes.
 //!
-//! Within a net the cases run in their order and share their channels: an update that is taken is judged as a node judges
-//! it, and comes into force. The cases packed beside this test are half of those that exist, and so are those of any other
-//! folder, which `FABRIC_CORPUS` names; what the other half would have left behind is made up for, see [`OrderingNet::catch_up`].
+//! Within a net the cases run in their order and share their channels: an update that is taken is validated as a node
+//! validates it, and comes into force. The cases packed beside this test are half of those that exist, and so are those
+//! of any other folder, which `FABRIC_CORPUS` names; what the other half would have left behind is made up for, see
+//! [`OrderingNet::catch_up`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
-//! Our answers to Deliver against those of real Fabric orderers: every case of the corpus `wire` that asks for blocks, over
-//! TLS, from a listener that requires client certificates where theirs did.
+//! Our answers to Deliver against those of real Fabric orderers: every case of the corpus `wire` that asks for blocks,
+//! over TLS, from a listener that requires client certificates where theirs did.
 //!
-//! The chains are made by the envelopes that made theirs. The cases only read, so they run side by side. The clock of the
-//! service stands still, because requests carry the time and cannot all be signed here: signatures over SHA-256 with a key
-//! on P-384 were made beforehand. Where our answers differ, [`Net::expected`] says why.
+//! The chains are made by the envelopes that made theirs. The cases only read, so they run side by side. The clock of
+//! the service stands still, because requests carry the time and cannot all be signed here: signatures over SHA-256
+//! with a key on P-384 were made beforehand. Where our answers differ, [`Net::expected`] says why.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -162,8 +162,8 @@ impl Net {
         if end.0 == end.1 { Ok(None) } else { Err(format!("{:?} expected at the end, not {:?}", end.1, end.0)) }
     }
 
-    /// What is due for these messages. One difference: v2.5 does not know requests for headers and sends whole blocks. No
-    /// client of that version sends one; ours answers it on every channel alike.
+    /// What is due for these messages. One difference: v2.5 does not know requests for headers and sends whole blocks.
+    /// No client of that version sends one; ours answers it on every channel alike.
     fn expected(&self, request: &Value, messages: &Value) -> Vec<Said> {
         let is_reduced = self.is_old && request["content_type"] == 1;
         let message = |message: &Value| match message["status"].as_str() {

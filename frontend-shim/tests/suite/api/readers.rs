@@ -1,4 +1,4 @@
-//! Who may read, and until when: the Readers policy, certificates that expire, configurations that change under a stream.
+//! The Readers policy under expiring certificates or changing configurations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -271,7 +271,7 @@ async fn an_expired_creator_is_refused_by_broadcast_unless_the_operator_takes_it
     assert_eq!(answer(&server).await.0, Status::Success);
 }
 
-/// A thousand readers of one channel, and each configuration judges them all anew.
+/// A thousand readers of one channel, and each configuration has them all checked again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_streams_are_judged_again_while_others_are_served() {
     let server = Server::new(5, Arc::new(Accepting));

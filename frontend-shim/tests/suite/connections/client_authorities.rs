@@ -1,4 +1,5 @@
-//! Whom a listener that requires client certificates lets in: it follows the channels' configurations (contract §1.2).
+//! A listener that requires client certificates follows the channels' configurations
+//! (docs/fabric-contract.md#transport).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a client may do to others who has no right at all: take their room, their memory, their places. It may not.
+//! An unauthorised client cannot take the memory or the slots of others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,7 +87,7 @@ async fn short_envelopes_pass_long_ones() -> bool {
     let limits = BatchSize { max_message_count: 1, absolute_max_bytes: 99 << 20, preferred_max_bytes: 1 << 20 };
     change_orderer_value(&server.channel, "BatchSize", &limits);
     let (busy, client) = (client_at(&server, "10.0.0.1:1"), client_at(&server, "10.0.0.2:1"));
-    // They are more than there is room for, and a stranger would not be let wait.
+    // They are more than there is room for, and an unauthorised connection may not wait.
     assert_eq!(answer(&mut open(&busy, vec![normal(100)]).await).await, Status::Success);
     let long = slow_garbage(33 * MIB, MIB);
     let mut streams = join_all((0..4).map(|_| open(&busy, vec![long.clone()]))).await;
@@ -118,7 +118,8 @@ async fn a_refusal_is_short_whatever_it_quotes() {
     assert!(refusal.len() < 10_000, "{} bytes", refusal.len());
 }
 
-/// Sends the beginning of a message of so many bytes, all but the last, and leaves the stream open. Ends when all is sent, or the server takes no more.
+/// Sends the beginning of a message of so many bytes, all but the last, and leaves the stream open. Ends when all is
+/// sent, or the server takes no more.
 async fn begin_message(sender: &mut hyper::client::conn::http2::SendRequest<RequestBody>, path: &str, length: usize) {
     let chunk = Bytes::from_static(&[0x1a; 64 * 1024]);
     let head = Bytes::from([&[0][..], &(length as u32).to_be_bytes()].concat());

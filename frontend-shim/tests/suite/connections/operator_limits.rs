@@ -1,4 +1,4 @@
-//! What the operator chooses about connections of clients: sizes of messages, patience, pings, and how fast they may send.
+//! The operator's limits for clients: message sizes, timeouts, pings, rates.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -101,7 +101,7 @@ async fn a_client_with_a_certificate_sends_no_faster_than_its_share_and_nobody_i
     let certificate = |name: &str| {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        // Who issued it is whose organisation it is of; each is alone in its own.
+        // The issuer determines the organisation; each client is alone in its own.
         params.distinguished_name.push(DnType::CommonName, name);
         params.self_signed(&key).unwrap().der().to_vec()
     };

@@ -1,4 +1,4 @@
-//! Blocks whose signatures one node has collected, before whoever fetches them from it.
+//! Verifying the signatures that another node has collected for a block.
 
 use std::sync::Arc;
 

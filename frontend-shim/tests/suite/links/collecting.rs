@@ -1,4 +1,4 @@
-//! The frontend's way back from the nodes: signatures counted, bodies found, blocks certified, liars named.
+//! Collecting certified blocks from correct or faulty nodes.
 
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ async fn a_configuration_is_in_force_once_its_block_is_certified_and_after_a_res
     world.local.channel.install_config(world.network.config.clone());
     assert_eq!(world.local.channel.config().sequence(), 1);
 
-    // Who begins with the genesis block finds the newest configuration in the ledger.
+    // A frontend that begins with the genesis block finds the newest configuration in the ledger.
     world.frontend.remove_channel(&channel_id());
     let channels = Channels::new().unwrap();
     let channel = channels.add(world.network.config.clone(), world.local.channel.ledger().clone()).unwrap();

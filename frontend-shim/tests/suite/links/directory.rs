@@ -38,7 +38,8 @@ impl World {
         *self.in_force.lock().unwrap() = configs.iter().map(|config| Arc::clone(config)).collect();
     }
 
-    /// The configuration of the network with another port, and another TLS certificate if there is one, for consenter 2.
+    /// The configuration of the network with another port, and another TLS certificate if there is one, for consenter
+    /// 2.
     fn moved(&self, port: u16, tls_pem: Option<&[u8]>) -> Arc<ChannelConfig> {
         let certificate = tls_pem.map(|pem| pem.to_vec().into());
         let edit = ConsenterEdit {

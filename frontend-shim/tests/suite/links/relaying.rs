@@ -159,7 +159,7 @@ async fn a_node_that_is_overloaded_is_asked_again() {
     assert_eq!(frontend.counters().nodes[1].overloaded, 1);
 }
 
-/// A frontend whose four sessions stand.
+/// A frontend whose four sessions are established.
 async fn connected(network: &Network) -> (FrontendHandle, Vec<FakeNode<DuplexStream>>) {
     let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;
     eventually("the sessions stand", || frontend.counters().nodes.iter().all(|node| node.connected)).await;
@@ -365,7 +365,7 @@ async fn a_node_that_is_known_to_be_up_is_dialled_at_once() {
         session_window: 4096,
     };
     let frontend = Frontend::start(setup).unwrap();
-    // Who closes every connection is dialled after ever longer waits.
+    // A node that closes every connection is dialled after ever longer waits.
     let mut last = Instant::now();
     loop {
         drop(listener.accept().await.unwrap());

@@ -102,7 +102,7 @@ pub fn signed(signer: &SigningIdentity, header: ChannelHeader, data: &[u8]) -> B
     fabric_proto::canonical::encode(&payload, &signer.sign(&payload))
 }
 
-/// A canonical envelope with these headers, and no signature that anybody would believe.
+/// A canonical envelope with these headers, and an invalid signature.
 pub fn envelope_with(header: ChannelHeader, creator: Bytes, data: &[u8]) -> Bytes {
     fabric_proto::canonical::encode(&payload(header, creator, data), b"signature")
 }

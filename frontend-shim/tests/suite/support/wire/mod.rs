@@ -61,7 +61,7 @@ pub fn packed(compressed: &[u8]) -> Vec<Value> {
     parsed(&lines)
 }
 
-/// Lines of JSON, each with where it stands.
+/// Lines of JSON, each with its position.
 pub fn parsed(lines: &[(String, String)]) -> Vec<Value> {
     let parse =
         |(place, line): &(String, String)| serde_json::from_str(line).unwrap_or_else(|why| panic!("{place}: {why}"));
