@@ -42,7 +42,7 @@ pub(crate) const RETRY_BYTES_MAX: usize = 4 << 20;
 /// A request without enough acknowledgements is sent again after this long to the nodes that did not answer.
 pub(crate) const RESEND_AFTER: Duration = Duration::from_secs(5);
 
-/// Acknowledged requests are kept this long for nodes that were away, and so many bytes of them.
+/// Acknowledged requests are kept this long for nodes that were away, up to [`SETTLED_BYTES_MAX`].
 pub(crate) const SETTLED_KEPT: Duration = Duration::from_secs(10);
 /// See [`SETTLED_KEPT`].
 pub(crate) const SETTLED_BYTES_MAX: usize = 16 << 20;
@@ -72,7 +72,7 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that has sent nothing for this long counts as disconnected.
 pub const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Answers of nodes that wait for the relay; with so many, links are not read.
+/// Answers of nodes that wait for the relay; at this bound, links are not read.
 pub const ANSWERS_WAITING_MAX: usize = 4096;
 
 /// Blocks of a channel that nodes may push beyond the last certified one: at most, and at least however large they are.

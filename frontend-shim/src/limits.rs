@@ -87,10 +87,10 @@ pub(crate) const DELIVER_READS_MAX: usize = 4;
 /// few thousand bytes.
 pub(crate) const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// Envelopes of one Broadcast stream that wait for their answer; with so many the stream is not read.
+/// Envelopes of one Broadcast stream that wait for their answer; at this bound the stream is not read.
 pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 
-/// Bytes of envelopes that are being validated or wait for it, over all streams; with so many no stream is read.
+/// Bytes of envelopes that are being validated or wait for it, over all streams; at this bound no stream is read.
 pub(crate) const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.

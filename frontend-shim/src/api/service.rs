@@ -225,7 +225,8 @@ fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>>) -> impl Stream<It
     })
 }
 
-/// A response whose body is framed messages, and whose trailers say how the stream ended. The stream is open as long.
+/// A response whose body is framed messages, and whose trailers say how the stream ended. The stream counts as open
+/// until the body is dropped.
 fn stream_response(
     messages: impl Stream<Item = Result<Bytes, tonic::Status>> + Send + 'static,
     stream: OpenStream,

@@ -61,9 +61,9 @@ pub(crate) struct CollectorStats {
 
 /// What the block is waiting for.
 enum Phase {
-    /// Signatures.
+    /// The block waits for signatures.
     Tallying(Tally<Signed>),
-    /// Its body.
+    /// The header is certified; the block waits for its body.
     Certified(Arc<Certified<Signed>>, Option<BodySearch>),
 }
 

@@ -44,7 +44,7 @@ pub struct NodeCounters {
     pub name: String,
     /// Is there a session with it?
     pub connected: bool,
-    /// Does more wait for it than it reads?
+    /// Whether frames wait that the node has not read.
     pub lagging: bool,
     /// Sessions so far.
     pub sessions: u64,
@@ -99,6 +99,7 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
+    /// An empty record of the replica that log lines call `name`.
     #[must_use]
     pub fn new(replica: ReplicaId, name: String) -> Self {
         Self {
@@ -115,7 +116,7 @@ impl NodeRecord {
         }
     }
 
-    /// Whose record it is.
+    /// The replica that this record is about.
     #[must_use]
     pub const fn replica(&self) -> ReplicaId {
         self.replica
@@ -141,6 +142,7 @@ impl NodeRecord {
         self.misbehaviour_counts[misbehaviour as usize].load(Ordering::Relaxed)
     }
 
+    /// The present counts, for the status page.
     #[must_use]
     pub fn snapshot(&self) -> NodeCounters {
         NodeCounters {

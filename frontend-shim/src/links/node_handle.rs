@@ -51,7 +51,7 @@ impl NodeHandle {
     /// Puts a frame into the session's outbox.
     ///
     /// # Errors
-    /// It was not taken.
+    /// There is no session, or the outbox is full.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
         let outbox = self.outbox.load();
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)

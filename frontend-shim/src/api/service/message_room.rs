@@ -105,7 +105,7 @@ impl MessageRoom {
         }
     }
 
-    /// Room for a message of so many bytes. `None` if there is none now.
+    /// Room for a message of `length` bytes; `None` if there is none now.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
         let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
