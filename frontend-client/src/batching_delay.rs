@@ -60,6 +60,7 @@ const SMOOTHING: u32 = 8;
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
+#[allow(clippy::disallowed_methods)]
 mod tests {
     use super::*;
 

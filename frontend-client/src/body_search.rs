@@ -118,6 +118,7 @@ impl BodySearch {
 }
 
 #[cfg(test)]
+#[allow(clippy::disallowed_methods)]
 mod tests {
     use super::*;
 
