@@ -1,22 +1,27 @@
-//! What certifies a block: one rule for whoever collects signatures one by one ([`frontend_client::tally`]) and for whoever is handed a
-//! whole set that somebody else has collected.
+//! The rule for which signatures certify a block.
 //!
-//! The signatures verify over one header and one metadata value; their signers satisfy the channel's BlockValidation policy,
-//! because peers will ask for that; *and* the members who made them are enough for the protocol:
+//! It applies both to signatures that are collected one by one ([`frontend_client::tally`]) and to a complete set from
+//! another node.
 //!
-//! - **Where members lie**, a quorum by weight. `f + 1` would do for blocks that are decided, but some are final before that, and
-//!   by a quorum only; a signature does not say which of the two its signer meant.
-//! - **Where members only crash**, one of them: whoever says that a block is decided has told the truth.
+//! All signatures verify over one header and one metadata value. Their signers satisfy the channel's BlockValidation
+//! policy, because peers check it. The members that signed are also enough for the protocol:
 //!
-//! **On type etcdraft** the configuration does not say by which identity a consenter signs. A collector knows from whose link a
-//! signature came, and so what it weighs. Whoever is handed a set does not, and asks for `f + 1` distinct signers in the place
-//! of a quorum, all of organisations that run orderers. That refuses nothing that was collected, since every quorum has more heads
-//! than that, whatever it weighs. And it is safe: one of them is correct and has signed what is decided, or what will be, because
-//! members sign earlier only on channels whose policy nobody but a quorum satisfies ([`crate::group::policy`]). Organisations that
-//! pass for several signers with certificates of their own making deceive the peers of such a channel as well: there the policy
-//! alone counts. Who knows a block's header by its hash can be deceived about the metadata value alone, and compares the config
-//! block that it names with the one that he knows. Consenters that share one identity are one signer: their blocks may have to be
-//! certified anew where they are fetched.
+//! - **With Byzantine faults**, a quorum by weight. `f + 1` would do for decided blocks. But a tentative block is final
+//!   only by a quorum, and a signature does not tell the two kinds apart.
+//! - **With crash faults only**, one member: a block that it reports as decided is decided.
+//!
+//! **On type etcdraft** the configuration does not name the identity with which a consenter signs. A collector knows a
+//! signature's weight from the link that it came over. The verifier of a complete set does not. Instead of a quorum it
+//! requires `f + 1` distinct signers, all of organisations that run orderers.
+//!
+//! This refuses no collected set, since every quorum has more members than that, whatever their weights. It is safe,
+//! because one signer is correct and signed a block that is or will be decided: members sign tentatively only on
+//! channels whose policy only a quorum satisfies ([`crate::group::policy`]).
+//!
+//! An organisation can pose as several signers by issuing itself certificates. That also deceives the peers of such a
+//! channel, which check only the policy. A node that knows the header's hash can be deceived only about the metadata
+//! value, and compares the config block named there with the one that it knows. Consenters that share an identity count
+//! as one signer, so their blocks may have to be certified again after they are fetched.
 
 #[cfg(test)]
 mod tally_tests;
@@ -38,39 +43,39 @@ use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
 
-/// Who may sign blocks under one configuration of a channel, and whose signatures certify one.
+/// Verifies the block signatures of single members under one configuration of a channel.
 #[derive(Debug)]
 pub struct PushVerifier {
     group: Arc<OrderingGroup>,
-    verifier: BlockVerifier,
+    blocks: BlockVerifier,
     /// Does the configuration say by which identity each consenter signs?
     names_signers: bool,
     /// The MSPs of the organisations that run orderers.
     orderer_msps: BTreeSet<String>,
 }
 
-/// Why there is no judge for a block.
+/// Why no verifier can be made for a block.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifierError {
-    /// The ledger does not tell the configuration.
+    /// The configuration cannot be read from the ledger.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Its consenters are others.
+    /// The config block with this number names other consenters.
     #[error("config block {0} gives the channel to another ordering group")]
     Moved(u64),
 }
 
 impl PushVerifier {
-    /// The judge for blocks under this configuration, which `group` orders.
+    /// The verifier for blocks under this configuration, which `group` orders.
     #[must_use]
     pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
         let names_signers = config.consenters().iter().all(|consenter| consenter.identity.is_some());
         let organizations = config.orderer_organizations().values();
         let orderer_msps = organizations.map(|organization| organization.msp_id.clone()).collect();
-        Self { group, verifier: BlockVerifier::new(config), names_signers, orderer_msps }
+        Self { group, blocks: BlockVerifier::new(config), names_signers, orderer_msps }
     }
 
-    /// The judge for the block after `last`: the configuration is the one in force there, which the ledger has.
+    /// The verifier for the block after `last`: the configuration is the one in force there, which the ledger has.
     ///
     /// # Errors
     /// See [`VerifierError`].
@@ -92,11 +97,11 @@ impl PushVerifier {
         self.group.view().is_delivery_quorum(members) && self.satisfy_policy(signers)
     }
 
-    /// The same where nobody can tell which members these distinct signers are.
+    /// Like `are_enough`, for distinct signers that cannot be mapped to members.
     fn are_enough_unnamed(&self, signers: &[VerifiedSigner]) -> bool {
         let view = self.group.view();
         let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
-        // Heads are counted, so any will do.
+        // Only the number of signers counts, so any replica ids will do.
         let heads = view.replicas().zip(orderers).map(|(head, _)| head).collect();
         let is_one_correct = match view.fault_model() {
             FaultModel::Byzantine => view.is_any_correct(heads),
@@ -107,15 +112,15 @@ impl PushVerifier {
 
     fn satisfy_policy<'a>(&self, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
         let signers: Vec<VerifiedSigner> = signers.into_iter().cloned().collect();
-        self.verifier.policy().is_satisfied(&signers)
+        self.blocks.policy().is_satisfied(&signers)
     }
 
     fn member(&self, signer: &VerifiedSigner) -> Option<ReplicaId> {
-        self.group.replica_of(self.verifier.signer_of(signer)?)
+        self.group.replica_of(self.blocks.signer_of(signer)?)
     }
 }
 
-/// A block signature that is good.
+/// A verified block signature.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Signed {
     signer: VerifiedSigner,
@@ -129,13 +134,12 @@ pub fn slot0(certified: &Certified<Signed>) -> Bytes {
     signatures_slot(certified.value.clone(), signatures)
 }
 
-/// For whoever collects signatures from the members themselves.
 impl SignatureVerifier for PushVerifier {
     type Signed = Signed;
 
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Signed, String> {
         let signature = MetadataSignature::decode(push.signature.clone()).map_err(|error| error.to_string())?;
-        let verifying = || self.verifier.verify_signature(header_der, &push.metadata_value, &signature);
+        let verifying = || self.blocks.verify_signature(header_der, &push.metadata_value, &signature);
         let signer = Stage::VerifyBlock.within(verifying).map_err(|reject| reject.to_string())?;
         if self.names_signers && self.member(&signer) != Some(replica) {
             return Err("it is another node's signature".to_owned());
@@ -148,51 +152,51 @@ impl SignatureVerifier for PushVerifier {
     }
 }
 
-/// Judges whole sets of signatures under one configuration, as somebody hands them over who had collected them.
+/// Verifies complete sets of signatures from other nodes under one configuration.
 #[derive(Debug)]
 pub struct CertificateVerifier(PushVerifier);
 
-/// What a set of signatures is worth.
+/// The result of verifying a set of signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It certifies the block.
     Certified,
-    /// All are good, and too few: the block was not certified where it comes from.
+    /// The signatures are valid but too few: the block was not certified at its source.
     TooFew,
-    /// One of them is not good: no correct node hands out such a set.
+    /// A signature is invalid or repeated. No correct node sends such a set.
     Wrong(String),
 }
 
 impl CertificateVerifier {
-    /// The judge for the block after `last`, under the configuration in force there, which the ledger has.
+    /// The verifier for the block after `last`, under the configuration in force there, which the ledger has.
     ///
     /// # Errors
-    /// There is none, see [`VerifierError`].
+    /// See [`VerifierError`].
     pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
-        PushVerifier::after(ledger, last, group).map(|(judge, _)| Self(judge))
+        PushVerifier::after(ledger, last, group).map(|(verifier, _)| Self(verifier))
     }
 
-    /// Judges the content of the signatures slot of the block with this header.
+    /// Verifies the content of the signatures slot of the block with this header.
     #[must_use]
     pub fn judge(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
-        let Self(judge) = self;
-        let members = judge.group.view().n();
+        let Self(verifier) = self;
+        let members = verifier.group.view().n();
         if slot0.signatures.len() > members {
             return Verdict::Wrong(format!("{} signatures of {members} nodes", slot0.signatures.len()));
         }
         let (der, mut signers) = (header.der(), Vec::new());
         for signature in &slot0.signatures {
-            match judge.verifier.verify_signature(&der, &slot0.value, signature) {
+            match verifier.blocks.verify_signature(&der, &slot0.value, signature) {
                 Ok(signer) if !signers.contains(&signer) => signers.push(signer),
-                Ok(_) if judge.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
+                Ok(_) if verifier.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
                 Ok(_) => {}
                 Err(reject) => return Verdict::Wrong(reject.to_string()),
             }
         }
-        let is_certified = if judge.names_signers {
-            judge.are_enough(signers.iter().filter_map(|signer| judge.member(signer)).collect(), &signers)
+        let is_certified = if verifier.names_signers {
+            verifier.are_enough(signers.iter().filter_map(|signer| verifier.member(signer)).collect(), &signers)
         } else {
-            judge.are_enough_unnamed(&signers)
+            verifier.are_enough_unnamed(&signers)
         };
         if is_certified { Verdict::Certified } else { Verdict::TooFew }
     }
@@ -208,7 +212,7 @@ mod tests {
     use super::*;
     use crate::group::ordering_group;
 
-    /// Of a chain that Fabric's own orderers signed.
+    /// A block of a chain that Fabric's own orderers signed.
     fn real(number: u64) -> Block {
         let path = format!("{}/../frontend-shim/tests/data/chain/{number}.block", env!("CARGO_MANIFEST_DIR"));
         Block::decode(Bytes::from(std::fs::read(path).unwrap())).unwrap()
@@ -217,15 +221,15 @@ mod tests {
     #[test]
     fn where_signers_are_not_named_only_those_of_organisations_that_run_orderers_count() {
         let config = ChannelConfig::from_block(&real(0)).unwrap();
-        let mut judge = PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()));
+        let mut verifier = PushVerifier::new(&config, Arc::new(ordering_group(&config).unwrap()));
         let block = real(2);
         let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
         let der = block.header.unwrap().der();
-        let verify = |signature| judge.verifier.verify_signature(&der, &slot0.value, signature).unwrap();
+        let verify = |signature| verifier.blocks.verify_signature(&der, &slot0.value, signature).unwrap();
         let signers: Vec<_> = slot0.signatures.iter().map(verify).collect();
-        assert!(judge.are_enough_unnamed(&signers));
-        judge.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
+        assert!(verifier.are_enough_unnamed(&signers));
+        verifier.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
         assert!(signers.iter().all(|signer| signer.identity().msp_id() != "Org1MSP"));
-        assert!(judge.satisfy_policy(&signers) && !judge.are_enough_unnamed(&signers));
+        assert!(verifier.satisfy_policy(&signers) && !verifier.are_enough_unnamed(&signers));
     }
 }

@@ -1,10 +1,12 @@
 //! Fabric's gRPC interface: Broadcast, Deliver and health, over TLS, TCP and Unix sockets.
 
-pub(crate) mod allowance;
+mod allowance;
 pub mod broadcast;
 pub mod client;
 pub mod deliver;
-pub(crate) mod handshakes;
+mod grpc_frame;
+mod handshakes;
 pub mod received;
 pub mod service;
+mod throttle;
 pub mod tls_clients;

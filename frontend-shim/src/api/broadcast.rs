@@ -1,14 +1,16 @@
-//! One Broadcast stream: envelopes in, one answer for each, in order (contract §1.3).
+//! One Broadcast stream: envelopes in, one answer for each, in order (docs/fabric-contract.md#broadcast).
 //!
 //! ```text
-//! read -> wait for room -> judged by a pool, many at a time -> submitted in their order -> answered in their order
+//! read -> wait for room -> validated by a pool, in batches -> submitted in their order -> answered in their order
 //! ```
 //!
-//! When the bound on envelopes without an answer is reached, when the pool has no room, or when the client does not read
-//! its answers, the stream is not read any more. Who waits for room is judged as soon as it is granted, whether or not the client
-//! takes answers meanwhile, so no client keeps what others need. The first answer other than SUCCESS ends the stream: nothing behind a
-//! refused envelope is submitted, but envelopes that were submitted before the failure of an earlier one became known may
-//! still be ordered. So an envelope without an answer is in an unknown state, as it is whenever a connection breaks.
+//! The stream is not read while too many envelopes await their answer, the pool has no room, or the client does not
+//! read its answers. An envelope that waits for room is validated as soon as it gets it, even if the client reads no
+//! answers, so no client can hold room that others need.
+//!
+//! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes
+//! that were submitted before an earlier one's failure became known may still be ordered. So the fate of an unanswered
+//! envelope is unknown, as after a broken connection.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -36,11 +38,10 @@ pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
-use crate::api::received::{Received, Repute, UnderWay};
+use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::channels::Channels;
-use crate::channels::traffic::{BroadcastTimes, CountedWith};
-use crate::limits::{BROADCAST_OUTSTANDING_MAX, JUDGED_LONG_BYTES_MIN};
-use crate::process::status::Counters;
+use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
+use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
 #[derive(Clone)]
@@ -55,21 +56,21 @@ pub struct BroadcastHandler {
     timing: Timing,
 }
 
-/// Who judges the envelopes of one kind, and those that wait to be judged by the rules of one desk.
+/// A pool with the queue of one handler, whose envelopes are all validated by the same rules.
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
-    judging: BatchQueue<Bytes, Judged>,
+    validating: BatchQueue<Bytes, Judged>,
 }
 
 impl From<ValidationPool> for Lane {
     fn from(pool: ValidationPool) -> Self {
-        Self { judging: BatchQueue::new(pool.clone()), pool }
+        Self { validating: BatchQueue::new(pool.clone()), pool }
     }
 }
 
 impl BroadcastHandler {
-    /// A desk for envelopes of these channels, which go out by `submit`. Starts the threads that judge them.
+    /// A handler for these channels' envelopes, which it passes to `submit`. Starts the validation threads.
     #[must_use]
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
         let updates = UpdateTracker::new(submit.clone());
@@ -84,27 +85,27 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Judges creators by these rules.
+    /// Validates creators by these rules.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
         self.with_own_queue()
     }
 
-    /// Goes by this clock.
+    /// Reads the time from this clock.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.timing.clock = clock;
         self.with_own_queue()
     }
 
-    /// What waits in one queue is judged by one set of rules.
+    /// Changed rules need a new queue, because a batch is validated by one set of rules.
     fn with_own_queue(mut self) -> Self {
         (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
         self
     }
 
-    /// The threads that judge for all streams.
+    /// The pool that validates for all streams.
     pub(crate) const fn pool(&self) -> &ValidationPool {
         &self.ordinary.pool
     }
@@ -115,61 +116,61 @@ impl BroadcastHandler {
     where
         R: Stream<Item = Result<Bytes, E>> + Unpin,
     {
-        self.answer_received(envelopes, Repute::default())
+        self.answer_received(envelopes, Authorisation::default())
     }
 
-    /// The same for what came over a connection.
-    pub(crate) fn answer_received<R, E>(&self, envelopes: R, repute: Repute) -> Answers<R, E> {
+    /// Like `answer`, for messages from a connection.
+    pub(crate) fn answer_received<R, E>(&self, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self.clone(),
-            repute,
+            authorisation,
             envelopes: Some(envelopes),
             entering: None,
-            judged: FuturesOrdered::new(),
+            validated: FuturesOrdered::new(),
             waiting: FuturesOrdered::new(),
             broken: VecDeque::new(),
         }
     }
 
     fn lane(&self, bytes: usize) -> &Lane {
-        if bytes < JUDGED_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
+        if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
-    /// What the filter for the size would say.
-    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Examined> {
+    /// The refusal that the size filter would give.
+    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
         let with = CountedWith::Unknown(self.counters.clone());
         let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
-        Box::pin(std::future::ready(Examined { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
+        Box::pin(std::future::ready(Validated { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
     }
 
-    /// Has an envelope judged as soon as there is room. Until then it is still under way.
-    fn judge_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
+    /// Validates an envelope as soon as there is room. Until then it counts as under way.
+    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let room = handler.lane(bytes.len()).pool.acquire(bytes.len()).await?;
             drop(under_way);
-            Some(handler.judge(room, bytes))
+            Some(handler.validate(room, bytes))
         }))
     }
 
-    /// Has an envelope judged, whether or not anybody waits for the result.
-    fn judge(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Examined> {
+    /// Validates an envelope, even if the future is dropped.
+    fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Validated> {
         let (channels, signer, timing) = (self.channels.clone(), self.signer.clone(), self.timing.clone());
         let began = Instant::now();
-        let judging = self.lane(bytes.len()).judging.run(room, bytes, move |envelopes| {
+        let validating = self.lane(bytes.len()).validating.run(room, bytes, move |envelopes| {
             let signer = signer.as_deref().map(|signer| signer as &dyn EnvelopeSigner);
             Stage::Admission.within(|| judge_all(&channels, envelopes, Rules { signer, moment: timing.moment() }))
         });
         let counters = self.counters.clone();
         Box::pin(async move {
             let panicked = || Refusal::new(Status::InternalServerError, "the message could not be judged");
-            let judged = judging.await;
+            let validated = validating.await;
             let Judged { channel, header_type, verdict } =
-                judged.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
+                validated.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
-            Examined { verdict, handling: Handling { with, header_type, times } }
+            Validated { verdict, handling: Handling { with, header_type, times } }
         })
     }
 
@@ -189,41 +190,40 @@ impl BroadcastHandler {
     }
 }
 
-/// What is counted of an envelope once it is answered.
+/// The labels and times for an envelope's metrics.
 struct Handling {
     with: CountedWith,
     header_type: Option<i32>,
     times: BroadcastTimes,
 }
 
-/// An envelope that was judged.
-struct Examined {
+struct Validated {
     verdict: Result<Admitted, Refusal>,
     handling: Handling,
 }
 
-/// What an envelope has come to.
+/// The final result for an envelope.
 struct Outcome {
     result: Result<(), Refusal>,
     handling: Handling,
 }
 
-/// An envelope that waits for room; then it is being judged.
-type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Examined>>>;
+/// An envelope that waits for room; then it is being validated.
+type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
     handler: BroadcastHandler,
-    repute: Repute,
+    authorisation: Authorisation,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
     entering: Option<Entering>,
-    /// What is being judged, in the order it came.
-    judged: FuturesOrdered<BoxFuture<'static, Examined>>,
-    /// What is submitted, and the refusal that ends the stream behind it.
+    /// The envelopes in validation, in order of arrival.
+    validated: FuturesOrdered<BoxFuture<'static, Validated>>,
+    /// The submitted envelopes, then any refusal that ends the stream.
     waiting: FuturesOrdered<BoxFuture<'static, Outcome>>,
-    /// How the client's side broke; said after the last answer.
+    /// The error of the client's side, passed on after the last answer.
     broken: VecDeque<E>,
 }
 
@@ -234,18 +234,19 @@ where
 {
     /// Reads as many envelopes as are there and as the bounds allow.
     fn read(&mut self, cx: &mut Context<'_>) {
-        while self.poll_entering(cx).is_ready() && self.judged.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX {
+        while self.poll_entering(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
+        {
             let (bytes, under_way) = match self.poll_envelope(cx) {
                 Some(Received::Whole(bytes, under_way)) => (bytes, under_way),
                 Some(Received::TooLong { bytes, bytes_max }) => {
-                    self.judged.push_back(self.handler.refuse_length(bytes, bytes_max));
+                    self.validated.push_back(self.handler.refuse_length(bytes, bytes_max));
                     continue;
                 }
                 None => return,
             };
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.judged.push_back(self.handler.judge(room, bytes)),
-                None => self.entering = Some(self.handler.judge_in_turn(bytes, under_way)),
+                Some(room) => self.validated.push_back(self.handler.validate(room, bytes)),
+                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way)),
             }
         }
     }
@@ -254,7 +255,7 @@ where
     fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(entering) = &mut self.entering {
             match std::task::ready!(entering.poll_unpin(cx)) {
-                Ok(Some(judging)) => self.judged.push_back(judging),
+                Ok(Some(validating)) => self.validated.push_back(validating),
                 // The runtime is going down.
                 _ => self.stop_reading(),
             }
@@ -279,12 +280,12 @@ where
         }
     }
 
-    /// Submits what has been judged, in the order it came, up to the first refusal.
-    fn submit_judged(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Examined { verdict, mut handling })) = self.judged.poll_next_unpin(cx) {
+    /// Submits validated envelopes in order of arrival, up to the first refusal.
+    fn submit_validated(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
             match verdict {
                 Ok(admitted) => {
-                    self.repute.on_accepted();
+                    self.authorisation.on_accepted();
                     let (began, submitted) = (Instant::now(), self.handler.submit(admitted));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
@@ -293,7 +294,7 @@ where
                     }));
                 }
                 Err(refusal) => {
-                    // Its answer will end the stream, so nothing behind it may be ordered.
+                    // Its answer will end the stream, so nothing after it may be ordered.
                     self.stop_reading();
                     let outcome = Outcome { result: Err(refusal), handling };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
@@ -305,11 +306,11 @@ where
     fn stop_reading(&mut self) {
         self.envelopes = None;
         self.entering = None;
-        self.judged = FuturesOrdered::new();
+        self.validated = FuturesOrdered::new();
     }
 
     fn is_over(&self) -> bool {
-        self.envelopes.is_none() && self.entering.is_none() && self.judged.is_empty()
+        self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
     }
 
     fn on_answer(&mut self, Outcome { result, handling }: Outcome) -> Bytes {
@@ -343,7 +344,7 @@ where
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         this.read(cx);
-        this.submit_judged(cx);
+        this.submit_validated(cx);
         match this.waiting.poll_next_unpin(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
             // Nothing waits: either there may be more, or the client is done.

@@ -1,5 +1,4 @@
-//! One Deliver stream: requests for ranges of blocks, answered one after the other (contract §1.4, Appendix C.8 and
-//! C.9).
+//! Serves the requests of one Deliver stream, one after the other (docs/fabric-contract.md#deliver).
 //!
 //! ```text
 //! request    readable, timestamp, TLS binding 400 -> channel 404 -> seek info 400 -> channel in error 503
@@ -7,15 +6,15 @@
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
 //!
-//! Only certified blocks exist here. A stream pulls: it takes the next block when what it sent before has been
-//! written to the connection, so a client that does not read costs one block and disturbs nobody. While a range is
-//! served the requests behind it are not read, so a client may close its side at once and is still served to the stop
-//! block.
+//! Only certified blocks are served. A stream takes the next block when the earlier ones are written to the connection,
+//! so a client that does not read costs one block and delays no other. Later requests are not read while a range is
+//! served, so a client may close its side at once and is still served to the stop block.
 
 mod access;
 mod in_flight;
 mod in_force;
 mod range;
+mod reject;
 mod request;
 
 use std::sync::Arc;
@@ -31,14 +30,14 @@ use tracing::{debug, error};
 use self::access::Access;
 use self::in_flight::InFlight;
 use self::range::{Block, BlockRange};
-use self::request::RequestReject;
+use self::reject::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
-use crate::api::received::{Received, Repute};
+use crate::api::grpc_frame::frame;
+use crate::api::received::{Authorisation, Received};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, CountedWith};
-use crate::process::status::Counters;
+use crate::channels::traffic::{CountedRequest, CountedWith, Counters};
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]
@@ -50,27 +49,27 @@ pub struct DeliverHandler {
 }
 
 impl DeliverHandler {
-    /// A desk for the blocks of these channels. Who may read them is judged by the threads of `pool`.
+    /// A handler for these channels' blocks. `pool` evaluates the Readers policy.
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
         Self { channels, counters, pool, timing: Timing::default() }
     }
 
-    /// Judges requests and their creators by these rules.
+    /// Validates requests and their creators by these rules.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
         self
     }
 
-    /// Goes by this clock.
+    /// Reads the time from this clock.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.timing.clock = clock;
         self
     }
 
-    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an error is passed on from the
-    /// client's side.
+    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an
+    /// error is passed on from the client's side.
     pub fn answer<R, E>(
         &self,
         requests: R,
@@ -80,15 +79,15 @@ impl DeliverHandler {
         R: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
     {
-        self.answer_received(requests, client, Repute::default(), Portions::Whole)
+        self.answer_received(requests, client, Authorisation::default(), Portions::Whole)
     }
 
-    /// The same for what came over a connection.
+    /// Like `answer`, for messages from a connection.
     pub(crate) fn answer_received<R, M, E>(
         &self,
         requests: R,
         client: ClientConnection,
-        repute: Repute,
+        authorisation: Authorisation,
         portions: Portions,
     ) -> impl Stream<Item = Result<Bytes, E>> + Send + use<R, M, E>
     where
@@ -100,7 +99,7 @@ impl DeliverHandler {
         let session = Session {
             handler: self.clone(),
             client,
-            repute,
+            authorisation,
             portions,
             requests: Some(requests),
             range: None,
@@ -133,22 +132,22 @@ impl DeliverHandler {
 /// What the items of a stream of answers are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Portions {
-    /// Messages.
+    /// Whole messages only.
     Whole,
-    /// Pieces of messages too, when streams hold too much.
-    PiecesInNeed,
+    /// Pieces of messages too, when streams hold too much memory.
+    PiecesUnderPressure,
 }
 
 /// The state of one stream.
 struct Session<R> {
     handler: DeliverHandler,
     client: ClientConnection,
-    repute: Repute,
+    authorisation: Authorisation,
     portions: Portions,
     /// `None` once the stream is to end.
     requests: Option<R>,
     range: Option<BlockRange>,
-    /// What is left of a block that leaves in pieces.
+    /// The rest of a block that is sent in pieces.
     block: Option<BlockPieces>,
     in_flight: Arc<InFlight>,
 }
@@ -189,7 +188,7 @@ impl<R> Session<R> {
             match self.requests.as_mut()?.next().await {
                 Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
                     Ok(range) => {
-                        self.repute.on_accepted();
+                        self.authorisation.on_accepted();
                         self.range = Some(range);
                     }
                     Err(reject) => {
@@ -206,7 +205,7 @@ impl<R> Session<R> {
         }
     }
 
-    /// The next piece of the block that leaves in pieces, if there is one more.
+    /// The next piece of the block that is sent in pieces, if there is one more.
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(mut block) = self.block.take() else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || block.next_piece().map(|piece| (piece, block))).await;
@@ -236,5 +235,5 @@ impl<R> Drop for Session<R> {
 /// The gRPC message that carries a status.
 fn status_message(status: Status) -> Bytes {
     let response = DeliverResponse { r#type: Some(deliver_response::Type::Status(status.into())) };
-    crate::api::service::frame(&response.encode_to_vec())
+    frame(&response.encode_to_vec())
 }

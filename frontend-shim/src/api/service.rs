@@ -1,5 +1,7 @@
-//! Fabric's gRPC surface: `orderer.AtomicBroadcast` and `grpc.health.v1.Health` over any byte stream (contract §1.1,
-//! §1.2).
+//! Serves Fabric's gRPC services over any byte stream.
+//!
+//! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (docs/fabric-contract.md#services,
+//! docs/fabric-contract.md#transport).
 //!
 //! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
 //! client signed; the memory for all of them is bounded.
@@ -13,13 +15,12 @@ mod connections;
 mod health;
 mod message_room;
 mod messages;
-mod throttle;
 mod transport;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
 use futures::stream::{Stream, StreamExt};
@@ -35,19 +36,20 @@ use tonic::body::Body;
 use self::connections::{Connection, Connections, OpenStream};
 use self::message_room::MessageRoom;
 use self::messages::{Bounds, Messages, Useful};
-use self::throttle::Throttle;
-pub use self::throttle::{ThrottledAs, Throttling};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
 use crate::admission::order::Submit;
 use crate::api::broadcast::BroadcastHandler;
 use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
+use crate::api::grpc_frame::put_frame;
+use crate::api::throttle::Throttle;
+pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::channels::Channels;
+use crate::channels::traffic::Counters;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
 };
-use crate::process::status::Counters;
 
 /// The gRPC services of a process; clones share everything.
 #[derive(Clone)]
@@ -57,7 +59,7 @@ pub struct Service {
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// For messages that are under way.
+    /// The memory for messages under way.
     messages: Arc<MessageRoom>,
     transport: TransportLimits,
     throttle: Option<Arc<Throttle>>,
@@ -75,7 +77,7 @@ pub struct ServiceLimits {
 impl Default for ServiceLimits {
     fn default() -> Self {
         let open_max = descriptors::connections(CONNECTIONS_MAX);
-        // The rest is for those that wait until an idle one has ended.
+        // The rest is for connections that wait until an idle one has ended.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
 }
@@ -117,7 +119,7 @@ impl Service {
         self
     }
 
-    /// Judges clients by these rules, Fabric's `General.Authentication`.
+    /// Validates clients by these rules, Fabric's `General.Authentication`.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.broadcast = self.broadcast.authenticating(authentication);
@@ -125,14 +127,14 @@ impl Service {
         self
     }
 
-    /// Bounds messages and connections in this way.
+    /// Applies these limits to messages and connections.
     #[must_use]
     pub const fn with_transport(mut self, transport: TransportLimits) -> Self {
         self.transport = transport;
         self
     }
 
-    /// Lets clients with a certificate send no faster than this. Their connections say who they are, see
+    /// Limits the rate of clients with a certificate. Their connections identify them, see
     /// [`ClientConnection::over_tls`].
     #[must_use]
     pub fn throttling(mut self, throttling: Throttling) -> Self {
@@ -140,7 +142,7 @@ impl Service {
         self
     }
 
-    /// Goes by another clock than the system's.
+    /// Reads the time from this clock instead of the system's.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
         self.broadcast = self.broadcast.with_clock(clock.clone());
@@ -153,7 +155,7 @@ impl Service {
         let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
         let answer = self.broadcast.answer(envelopes).next().await;
         let response = answer.and_then(Result::ok).and_then(|encoded| BroadcastResponse::decode(encoded).ok());
-        // The desk answers every envelope; a stopped runtime is what could keep it from that.
+        // The handler answers every envelope unless the runtime has stopped.
         response.unwrap_or_else(|| BroadcastResponse {
             status: Status::ServiceUnavailable.into(),
             info: "this node is stopping".to_owned(),
@@ -171,7 +173,7 @@ impl Service {
             *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
             return Ok(response);
         }
-        let (sender, repute) = (connection.sender.clone(), connection.sender.repute.clone());
+        let (sender, authorisation) = (connection.sender.clone(), connection.sender.authorisation.clone());
         let Some(stream) = self.connections.open_stream(connection).await else {
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
@@ -184,18 +186,19 @@ impl Service {
                 match self.throttle.zip(client.throttled_as) {
                     Some((throttle, sender)) => {
                         let messages = Box::pin(throttle.slow(messages, sender));
-                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
+                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                     None => {
-                        let answers = coalesce(self.broadcast.answer_received(messages, repute));
+                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
                         stream_response(Stage::Admission.follow_stream(answers), stream)
                     }
                 }
             }
             DELIVER_PATH => {
                 let messages = messages(Useful::UpTo(DELIVER_REQUEST_BYTES_MAX));
-                let blocks = self.deliver.answer_received(messages, client, repute, Portions::PiecesInNeed);
+                let blocks =
+                    self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
                 stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks)), stream)
             }
             HEALTH_CHECK_PATH => {
@@ -204,19 +207,6 @@ impl Service {
             _ => tonic::Status::unimplemented("unknown service or method").into_http(),
         })
     }
-}
-
-/// The gRPC frame around an encoded message: not compressed, four bytes of length.
-pub(crate) fn frame(message: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(5 + message.len());
-    put_frame(&mut out, message);
-    out.freeze()
-}
-
-fn put_frame(out: &mut BytesMut, message: &[u8]) {
-    out.put_u8(0);
-    out.put_u32(message.len() as u32);
-    out.put_slice(message);
 }
 
 /// Frames small messages, and joins those that are there at the same time into one piece for the connection.
@@ -235,13 +225,14 @@ fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>>) -> impl Stream<It
     })
 }
 
-/// A response whose body is framed messages, and whose trailers say how the stream ended. The stream is open as long.
+/// A response whose body is framed messages, and whose trailers say how the stream ended. The stream counts as open
+/// until the body is dropped.
 fn stream_response(
     messages: impl Stream<Item = Result<Bytes, tonic::Status>> + Send + 'static,
     stream: OpenStream,
 ) -> Response {
     let ending = futures::stream::once(async { Err(tonic::Status::ok("")) });
-    // The first status ends the stream: an error from inside, or the OK behind everything.
+    // The first status ends the stream: an error from inside, or the final OK.
     let frames = messages.chain(ending).scan(false, move |is_over, item| {
         let _open = &stream;
         if *is_over {
@@ -273,5 +264,5 @@ pub const DELIVER_PATH: &str = "/orderer.AtomicBroadcast/Deliver";
 /// Path of the health check.
 pub const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
 const GRPC: &str = "application/grpc";
-/// Answers that leave in one piece.
+/// The most answers that are joined into one piece.
 const COALESCED_MAX: usize = 256;

@@ -1,36 +1,35 @@
 //! Turns pushed headers and signatures into certified blocks: one task per channel.
 //!
-//! Works on one number at a time, the lowest that is not certified. When its header is certified ([`frontend_client::tally`]) the
-//! block needs a body: the shared ledger's own block when a node of this process orders the channel, else one that a node
-//! pushed and that hashes to what the header says ([`frontend_client::body_search`]). A node that lies or is silent is named and
-//! counted and changes nothing else. The configuration that judges a block is the one in the ledger below it.
+//! The collector works on the lowest uncertified block. Once its header is certified ([`frontend_client::tally`]) the
+//! block needs a body. If a node of this process orders the channel, that is the shared ledger's block. Otherwise it is
+//! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
+//! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
+
+mod assembly;
+mod error;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use block_store::body::read_body;
-use block_store::certificate::{PushVerifier, VerifierError};
-use block_store::certificate::{Signed, slot0};
+use block_store::certificate::{PushVerifier, Signed, VerifierError, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Heights, Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
-use fabric_proto::block::data_hash;
-use fabric_proto::common::{Block, BlockData, BlockHeader, OrdererBlockMetadata};
-use fabric_proto::metadata::block_metadata;
 use frontend_client::body_search::{BodySearch, Silence, search};
 use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX, WINDOW_BLOCKS_MIN, WINDOW_BYTES};
 use frontend_client::message::{Bodies, Push, body_source};
 use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::tally::{Certified, Tally};
 use mod_smart::{FrontendId, ReplicaId};
-use prost::Message as _;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::assembly::{assemble, check_body};
+pub(crate) use self::error::CollectorError;
 use crate::channels::{Channel, ChannelState};
 use crate::links::inbox::Inbox;
 
@@ -41,7 +40,7 @@ pub(crate) struct Collector {
     group: Arc<OrderingGroup>,
     frontend: FrontendId,
     bodies: Bodies,
-    judge: PushVerifier,
+    verifier: PushVerifier,
     number: u64,
     phase: Phase,
     silence: Silence,
@@ -52,7 +51,7 @@ pub(crate) struct Collector {
     stats: Arc<CollectorStats>,
 }
 
-/// What has become of a channel's blocks, for the status page.
+/// Counts of a channel's blocks, for the status page.
 #[derive(Debug, Default)]
 pub(crate) struct CollectorStats {
     pub(crate) certified: AtomicU64,
@@ -62,9 +61,9 @@ pub(crate) struct CollectorStats {
 
 /// What the block is waiting for.
 enum Phase {
-    /// Signatures.
+    /// The block waits for signatures.
     Tallying(Tally<Signed>),
-    /// Its body.
+    /// The header is certified; the block waits for its body.
     Certified(Arc<Certified<Signed>>, Option<BodySearch>),
 }
 
@@ -77,26 +76,7 @@ pub(crate) struct CollectorSetup {
     pub(crate) stats: Arc<CollectorStats>,
 }
 
-/// Why a collector cannot go on. Our environment's fault, or the end of the channel in this group.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CollectorError {
-    #[error(transparent)]
-    Ledger(#[from] LedgerError),
-    #[error(transparent)]
-    History(#[from] HistoryError),
-    #[error(transparent)]
-    PushVerifier(#[from] VerifierError),
-    #[error("the ledger here holds another block {0} than the nodes have certified")]
-    Diverged(u64),
-    #[error("the certified block {0} has a metadata value without a last config block")]
-    Metadata(u64),
-    #[error("the ledger's task was ended")]
-    Ended,
-    #[error("{0}")]
-    Body(String),
-}
-
-/// What a look at the next block came to.
+/// The result of one step on the next block.
 enum Step {
     /// It is certified and stored; there may be more.
     Advanced,
@@ -110,7 +90,7 @@ impl Collector {
         let CollectorSetup { inbox, group, frontend, bodies, stats } = setup;
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
-        let (judge, config, tally) = start_at(channel.ledger(), number, &group)?;
+        let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
         if bodies == Bodies::Pushed {
             // The channel may have been added with an older one: its first.
             channel.install_config(config);
@@ -124,7 +104,7 @@ impl Collector {
             group,
             frontend,
             bodies,
-            judge,
+            verifier,
             number,
             phase,
             silence,
@@ -183,21 +163,22 @@ impl Collector {
         }
     }
 
-    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect then.
+    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect
+    /// then.
     fn skip_certified(&mut self) -> Result<(), CollectorError> {
         let number = self.channel.ledger().certified_height();
         if number <= self.number {
             return Ok(());
         }
-        let (judge, config, tally) = start_at(self.channel.ledger(), number, &self.group)?;
-        self.judge = judge;
+        let (verifier, config, tally) = start_at(self.channel.ledger(), number, &self.group)?;
+        self.verifier = verifier;
         if self.bodies == Bodies::Pushed {
             self.channel.install_config(config);
         }
         self.inbox.skip_to(number, self.window_blocks());
         self.number = number;
         self.phase = Phase::Tallying(tally);
-        // Nobody may push what comes now before it is told so.
+        // No node may push the next blocks before it has credit for them.
         self.inbox.extend_credit();
         Ok(())
     }
@@ -206,10 +187,10 @@ impl Collector {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
         if let Phase::Tallying(tally) = &mut self.phase {
-            let complain =
-                |replica, misbehaviour, what: &str| complain(&self.inbox, self.number, replica, misbehaviour, what);
+            let report =
+                |replica, misbehaviour, what: &str| report(&self.inbox, self.number, replica, misbehaviour, what);
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
-            let Some(certified) = tally.count(pushed, &self.judge, complain) else { return Ok(Step::Wait) };
+            let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(Step::Wait) };
             self.phase = Phase::Certified(Arc::new(certified), None);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(Step::Wait) };
@@ -235,7 +216,7 @@ impl Collector {
         Ok(true)
     }
 
-    /// Stores the block with a body that a node pushed, or sees to it that one comes.
+    /// Stores the block with a body that a node pushed, or asks for one.
     async fn store_pushed(
         &mut self,
         certified: &Arc<Certified<Signed>>,
@@ -260,8 +241,8 @@ impl Collector {
         Ok(false)
     }
 
-    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what the
-    /// node has signed.
+    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
+    /// the node has signed.
     async fn store_tentative(&self, certified: &Arc<Certified<Signed>>) -> Result<bool, CollectorError> {
         let hash = certified.header_hash(self.number);
         let blocks = self.channel.tentative().from(self.number);
@@ -272,7 +253,7 @@ impl Collector {
         Ok(true)
     }
 
-    /// Stores the block with its certificate. Hashing a large body and writing it takes longer than a task may.
+    /// Stores the block with its certificate. Hashing a large body and writing it is too slow for an async task.
     async fn store(&self, certified: Arc<Certified<Signed>>, body: Bytes) -> Result<(), CollectorError> {
         let (ledger, number) = (self.channel.ledger().clone(), self.number);
         let storing = move || {
@@ -284,14 +265,14 @@ impl Collector {
     }
 
     async fn certify(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
-        let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(&certified));
+        let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(certified));
         let writing = move || ledger.certify(number, slot0);
         Ok(tokio::task::spawn_blocking(writing).await.map_err(|_| CollectorError::Ended)??)
     }
 
     fn reject_body(&mut self, replica: ReplicaId, what: &str) {
         let now = Instant::now();
-        complain(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
+        report(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
         self.inbox.drop_body(replica);
         self.silence.blame(replica, now);
         if let Phase::Certified(_, Some(search)) = &mut self.phase {
@@ -310,7 +291,7 @@ impl Collector {
             is_asked
         };
         if let Some(late) = seeking.go_on(certified.voters, &mut self.silence, now, fetch) {
-            complain(inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
+            report(inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
         }
     }
 
@@ -327,10 +308,10 @@ impl Collector {
         Ok(())
     }
 
-    /// A config block judges the blocks after it.
+    /// A config block governs the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
-        let (judge, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
-        self.judge = judge;
+        let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
+        self.verifier = verifier;
         // Where a node shares the ledger, it is the node that puts configurations in force.
         if self.bodies == Bodies::Pushed {
             self.channel.install_config(config);
@@ -338,7 +319,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Other nodes order the channel after this block. Who serves it hears of that from its configuration.
+    /// Other nodes order the channel after this block. The channel's host learns that from the new configuration.
     fn end_at(&self, number: u64) {
         tracing::info!("channel {}: other nodes order it after block {number}", self.channel.id());
         match config_of(self.channel.ledger(), number) {
@@ -354,45 +335,21 @@ impl Collector {
     }
 }
 
-/// What collecting block `number` begins with, which is not the first.
+/// The verifier, configuration and tally for collecting block `number`, which is not 0.
 fn start_at(
     ledger: &Ledger,
     number: u64,
     group: &Arc<OrderingGroup>,
 ) -> Result<(PushVerifier, ChannelConfig, Tally<Signed>), CollectorError> {
     let last = number.checked_sub(1).ok_or(HistoryError::Missing(0))?;
-    let (judge, config) = PushVerifier::after(ledger, last, group)?;
+    let (verifier, config) = PushVerifier::after(ledger, last, group)?;
     let before = ledger.read(last)?.ok_or(HistoryError::Missing(last))?;
-    Ok((judge, config, Tally::new(number, before.header.hash())))
+    Ok((verifier, config, Tally::new(number, before.header.hash())))
 }
 
-fn complain(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
+fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
     let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
     inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
-}
-
-fn check_body(body: &Bytes, expected: &[u8; 32]) -> Result<BlockData, String> {
-    let data = read_body(body)?;
-    if data_hash(&data.data) != *expected {
-        return Err("its hash is not the one in the header".to_owned());
-    }
-    Ok(data)
-}
-
-/// The whole block as every node writes it.
-fn assemble(number: u64, certified: &Certified<Signed>, data: BlockData) -> Result<Bytes, CollectorError> {
-    let malformed = || CollectorError::Metadata(number);
-    let value = OrdererBlockMetadata::decode(certified.value.clone()).map_err(|_| malformed())?;
-    let last_config = value.last_config.ok_or_else(malformed)?.index;
-    let mut metadata = block_metadata(last_config, value.consenter_metadata, Vec::new());
-    metadata.metadata[0] = slot0(&certified);
-    let header = BlockHeader {
-        number,
-        previous_hash: Bytes::copy_from_slice(&certified.previous_hash),
-        data_hash: Bytes::copy_from_slice(&certified.data_hash),
-    };
-    let block = Block { header: Some(header), data: Some(data), metadata: Some(metadata) };
-    Ok(block.encode_to_vec().into())
 }
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);

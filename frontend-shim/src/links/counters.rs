@@ -1,13 +1,13 @@
-//! What the frontend has seen of each node, for the status page and the log.
+//! The frontend's counters for each node.
 //!
-//! A node that does what no correct node does is named in the log, at most once per interval and kind, and counted
-//! every time. Nothing here decides anything.
+//! A node's misbehaviour is counted every time, and logged at most once for each interval and kind. The counters go to
+//! the status page and decide nothing.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use frontend_client::limits::COMPLAINT_INTERVAL;
+use frontend_client::limits::REPORT_INTERVAL;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
 use serde::{Deserialize, Serialize};
@@ -40,11 +40,11 @@ pub struct FrontendCounters {
 pub struct NodeCounters {
     /// Its replica number.
     pub replica: u16,
-    /// What log lines call it.
+    /// Its name in log lines.
     pub name: String,
     /// Is there a session with it?
     pub connected: bool,
-    /// Does more wait for it than it reads?
+    /// Whether frames wait that the node has not read.
     pub lagging: bool,
     /// Sessions so far.
     pub sessions: u64,
@@ -73,13 +73,13 @@ pub struct NodeCounters {
 /// How far the collector of a channel has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelCounters {
-    /// The channel.
+    /// The channel's name.
     pub channel: String,
     /// Blocks certified by this collector since it started.
     pub certified: u64,
     /// Bodies that had to be asked for.
     pub bodies_fetched: u64,
-    /// Why it does no more, if so.
+    /// Why the collector has stopped, if it has.
     pub stopped: Option<String>,
 }
 
@@ -99,7 +99,7 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
-    /// Nothing seen yet of the replica that log lines call `name`.
+    /// An empty record of the replica that log lines call `name`.
     #[must_use]
     pub fn new(replica: ReplicaId, name: String) -> Self {
         Self {
@@ -116,13 +116,13 @@ impl NodeRecord {
         }
     }
 
-    /// Whose record it is.
+    /// The replica that this record is about.
     #[must_use]
     pub const fn replica(&self) -> ReplicaId {
         self.replica
     }
 
-    /// What log lines call it.
+    /// Its name in log lines.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -136,13 +136,13 @@ impl NodeRecord {
         }
     }
 
-    /// How often this was held against it.
+    /// How often the node has shown this misbehaviour.
     #[must_use]
     pub fn count(&self, misbehaviour: Misbehaviour) -> u64 {
         self.misbehaviour_counts[misbehaviour as usize].load(Ordering::Relaxed)
     }
 
-    /// The numbers as they are now.
+    /// The present counts, for the status page.
     #[must_use]
     pub fn snapshot(&self) -> NodeCounters {
         NodeCounters {
@@ -168,7 +168,7 @@ impl NodeRecord {
         let now = Instant::now();
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let last = &mut logged[misbehaviour as usize];
-        if last.is_some_and(|last| now.duration_since(last) < COMPLAINT_INTERVAL) {
+        if last.is_some_and(|last| now.duration_since(last) < REPORT_INTERVAL) {
             return false;
         }
         *last = Some(now);
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_grievance_is_counted_and_the_first_of_an_interval_logged() {
+    fn every_misbehaviour_is_counted_and_the_first_of_an_interval_logged() {
         let record = NodeRecord::new(ReplicaId(2), "node 3".to_owned());
         for _ in 0..5 {
             record.complain(Misbehaviour::WrongHeader, &"block 7");

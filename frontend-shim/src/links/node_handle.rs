@@ -1,7 +1,7 @@
-//! One node as the rest of the frontend sees it: a place to put frames, and what is known of it.
+//! The handle through which the frontend sends to one node.
 //!
-//! Frames can be put only while a session stands: what was meant for an old session never leaks into the next, which
-//! begins with what its node lacks.
+//! Frames are accepted only during a session. So frames for an old session never leak into the next, which begins with
+//! what its node lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,13 +18,10 @@ use tokio::sync::Notify;
 use crate::links::counters::NodeRecord;
 use crate::links::frame::ToNode;
 
-/// A node of the group.
 #[derive(Debug)]
-pub struct NodeHandle {
-    /// Its place in the view.
-    pub replica: ReplicaId,
-    /// What has been seen of it.
-    pub record: NodeRecord,
+pub(crate) struct NodeHandle {
+    pub(crate) replica: ReplicaId,
+    pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
 }
@@ -32,12 +29,12 @@ pub struct NodeHandle {
 /// The frame was not taken: there is no session, or too much waits already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node takes no more now")]
-pub struct NotSent;
+pub(crate) struct NotSent;
 
 impl NodeHandle {
     /// A node without a session.
     #[must_use]
-    pub fn new(replica: ReplicaId, name: String) -> Self {
+    pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
         Self {
             replica,
             record: NodeRecord::new(replica, name),
@@ -46,23 +43,21 @@ impl NodeHandle {
         }
     }
 
-    /// Does a session stand?
     #[must_use]
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.record.connected.load(Ordering::Relaxed)
     }
 
     /// Puts a frame into the session's outbox.
     ///
     /// # Errors
-    /// It was not taken.
-    pub fn send(&self, frame: Bytes) -> Result<(), NotSent> {
+    /// There is no session, or the outbox is full.
+    pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
         let outbox = self.outbox.load();
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
 
-    /// The node is known to be up. One such sign is remembered until it is needed, so one of long ago can cost one
-    /// attempt that comes early.
+    /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
     pub(crate) fn show_up(&self) {
         self.shown_up.notify_one();
     }
@@ -72,8 +67,8 @@ impl NodeHandle {
         self.shown_up.notified().await;
     }
 
-    /// A session stands from now on; gives the outbox that its writer drains.
-    pub fn open(&self) -> Arc<Outbox> {
+    /// Starts a session, and returns the outbox that its writer drains.
+    pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));
         self.record.connected.store(true, Ordering::Relaxed);
@@ -81,7 +76,6 @@ impl NodeHandle {
         outbox
     }
 
-    /// The session is over.
     pub(crate) fn close(&self) {
         self.outbox.store(None);
         self.record.connected.store(false, Ordering::Relaxed);

@@ -1,8 +1,8 @@
-//! The connection to one node: made, kept, and made again.
+//! Keeps a session with one node, reconnecting when it ends.
 //!
-//! One task per node, so that a node that is down, slow or silent is its own problem only. Everything that is sent comes
-//! out of the session's outbox, which nobody waits for; everything that is read goes to the relay or to the channels. A
-//! session begins with what the node lacks: its subscriptions here, its requests in the relay.
+//! Each node has its own task, so a node that is down, slow or silent delays no other. Outgoing frames come from the
+//! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. A session begins with
+//! what the node lacks: its subscriptions from here, its requests from the relay.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,7 +10,7 @@ use std::time::Instant;
 use blockcutter::Level;
 use bytes::Bytes;
 use frontend_client::limits::{
-    COMPLAINT_INTERVAL, PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, SILENCE_MAX, WELCOME_BYTES_MAX,
+    PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, REPORT_INTERVAL, SILENCE_MAX, WELCOME_BYTES_MAX,
     WELCOME_TIMEOUT,
 };
 use frontend_client::misbehaviour::Misbehaviour;
@@ -34,15 +34,15 @@ use crate::links::subscriptions::Subscriptions;
 use crate::release::{Notice, RELEASE_NOTICE};
 
 /// How a node is reached.
-pub(crate) enum Way {
+pub(crate) enum Transport {
     /// By TLS over TCP, again and again.
     Dial {
-        /// Says where, and by which key the node is known.
+        /// Gives the node's address and pinned key.
         directory: Arc<Directory>,
         /// Shown to the node.
         identity: TlsIdentity,
     },
-    /// It is this process: once.
+    /// To the node in this process, without reconnecting.
     InProcess(DuplexStream),
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct NodeLink {
     pub(crate) stop: CancellationToken,
 }
 
-/// Why a session ended, or never stood.
+/// Why a session ended, or never began.
 #[derive(Debug, thiserror::Error)]
 enum LinkError {
     #[error("cannot connect: {0}")]
@@ -81,12 +81,12 @@ enum LinkError {
 
 impl NodeLink {
     /// Keeps a session with the node until `stop`.
-    pub(crate) async fn run(self, way: Way) {
+    pub(crate) async fn run(self, transport: Transport) {
         let stop = self.stop.clone();
         let keeping = async {
-            match way {
-                Way::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
-                Way::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
+            match transport {
+                Transport::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
+                Transport::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
             }
         };
         tokio::select! {
@@ -120,7 +120,7 @@ impl NodeLink {
         self.session(stream, takes_notices.then(|| Notice::in_session(Level::FIRST).encode())).await
     }
 
-    /// One session, from Hello until it ends. It never ends well: a node has no reason to leave.
+    /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
     async fn session<IO>(&self, stream: IO, notice: Option<Bytes>) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
@@ -139,12 +139,12 @@ impl NodeLink {
         };
         self.check(&welcome)?;
         reader.allow(FRAME_BYTES_MAX);
-        let standing = Standing::begin(self, writing).await;
-        send(&standing.outbox, notice.clone());
+        let session = OpenSession::begin(self, writing).await;
+        send(&session.outbox, notice.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
         tracing::info!("session with {} stands", self.node.record.name());
-        let outcome = self.listen(&mut reader, &standing.outbox, notice).await;
-        standing.end(self).await;
+        let outcome = self.listen(&mut reader, &session.outbox, notice).await;
+        session.end(self).await;
         outcome
     }
 
@@ -165,16 +165,16 @@ impl NodeLink {
         notice: Option<Bytes>,
     ) -> Result<(), LinkError> {
         let mut ping = interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
-        let mut heard = Instant::now();
+        let mut last_received = Instant::now();
         let mut pings = 0;
         loop {
             tokio::select! {
                 frame = reader.read_frame() => {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
-                    heard = Instant::now();
+                    last_received = Instant::now();
                 }
                 _ = ping.tick() => {
-                    if heard.elapsed() > SILENCE_MAX {
+                    if last_received.elapsed() > SILENCE_MAX {
                         return Err(LinkError::Silent);
                     }
                     pings += 1;
@@ -205,7 +205,7 @@ impl NodeLink {
         Ok(())
     }
 
-    /// A relay that has ended needs to know nothing.
+    /// A relay that has ended needs no events.
     async fn tell_relay(&self, event: LinkEvent) {
         drop(self.relay.send(event).await);
     }
@@ -219,7 +219,7 @@ impl NodeLink {
             | LinkError::Frame(FrameError::TooLong { .. } | FrameError::Empty) => {
                 self.node.record.complain(Misbehaviour::Garbage, error);
             }
-            _ if last_logged.is_some_and(|at| at.elapsed() < COMPLAINT_INTERVAL) => {}
+            _ if last_logged.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) => {}
             _ => {
                 *last_logged = Some(Instant::now());
                 tracing::warn!("no session with {}: {error}", self.node.record.name());
@@ -228,8 +228,8 @@ impl NodeLink {
     }
 }
 
-/// What there is only while a session stands.
-struct Standing {
+/// The resources of an established session.
+struct OpenSession {
     outbox: Arc<Outbox>,
     writer: Writer,
 }
@@ -243,8 +243,9 @@ impl Drop for Writer {
     }
 }
 
-impl Standing {
-    /// The outbox exists before anybody is told, so nothing they send is lost.
+impl OpenSession {
+    /// Opens the outbox before the subscriptions and the relay learn of the session, so that none of their frames is
+    /// lost.
     async fn begin<W>(link: &NodeLink, writing: W) -> Self
     where
         W: AsyncWrite + Unpin + Send + 'static,
@@ -266,7 +267,7 @@ impl Standing {
     }
 }
 
-/// In a full outbox there is enough for the node to react to, and these frames are sent again.
+/// A full outbox drops these frames: the node has enough to answer, and they are sent again.
 fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
     for frame in frames {
         let _ = outbox.push(frame);

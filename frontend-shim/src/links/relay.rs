@@ -1,9 +1,11 @@
 //! Carries envelopes to the nodes: the frontend as a client of Mod-SMaRt.
 //!
-//! Envelopes that wait together are bundled into one request, configurations in commands of their own; what does not fill one
-//! waits for more only while the nodes are slow to acknowledge ([`frontend_client::batching_delay`]). A client's future completes when `f + 1` nodes hold its request durably ([`frontend_client::in_flight`]).
-//! What is taken and not yet acknowledged is bounded in bytes, and past the bound, or with too few nodes in reach, a
-//! client is refused at once. A client that gives up does not take its envelope back: once sent, it stays until it is acknowledged.
+//! Waiting envelopes are batched into one request; configurations get commands of their own. A partial batch waits only
+//! as long as `frontend-client`'s batching delay says. A client's future completes when `f + 1` nodes hold its request
+//! durably ([`frontend_client::in_flight`]).
+//!
+//! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until it is acknowledged.
 //!
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
@@ -42,7 +44,7 @@ pub(crate) struct Relay {
     counters: Arc<RelayCounters>,
 }
 
-/// What has become of envelopes, for the status page.
+/// Counts of envelopes, for the status page.
 #[derive(Debug, Default)]
 pub(crate) struct RelayCounters {
     pub(crate) requests: Arc<RequestCounters>,
@@ -54,9 +56,9 @@ pub(crate) struct RelayCounters {
 /// What links tell the relay.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
-    /// A session with this node stands.
+    /// A session with this node has begun.
     Connected(ReplicaId),
-    /// It is over.
+    /// The session has ended.
     Disconnected(ReplicaId),
     /// A node has answered a request.
     Answer(ReplicaId, RequestAnswer),
@@ -68,8 +70,8 @@ pub(crate) struct RelayTask {
     links: mpsc::Receiver<LinkEvent>,
     queue: VecDeque<Waiting>,
     queued_bytes: usize,
-    /// Until when the queue waits to become a larger bundle.
-    gathers_until: Option<Instant>,
+    /// Until when the queue waits to become a larger batch.
+    batches_until: Option<Instant>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
     /// Has the last session that there can be ended?
@@ -114,7 +116,7 @@ pub(crate) fn relay(
         links,
         queue: VecDeque::new(),
         queued_bytes: 0,
-        gathers_until: None,
+        batches_until: None,
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
@@ -182,12 +184,12 @@ impl Submit for Relay {
 }
 
 impl RelayTask {
-    /// Runs until `stop`, or until nobody can submit any more. Who still waits then learns that the relay has closed.
+    /// Runs until `stop`, or until all senders are dropped. Waiting clients then learn that the relay has closed.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let deadline = self.table.deadline().into_iter().chain(self.gathers_until).chain(self.sessions.due()).min();
+            let deadline = self.table.deadline().into_iter().chain(self.batches_until).chain(self.sessions.due()).min();
             tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.waiting.recv_many(&mut arrived, TAKEN_AT_ONCE) => {
@@ -205,7 +207,7 @@ impl RelayTask {
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
             }
             self.begin_session_if_due(Instant::now());
-            self.send_bundles();
+            self.send_batches();
         }
     }
 
@@ -222,7 +224,8 @@ impl RelayTask {
         }
     }
 
-    /// Nothing above the last number is ever open again in this group, so another session would be refused like this one.
+    /// Nothing above the last number is ever open again in this group, so another session would be refused like this
+    /// one.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
@@ -243,37 +246,37 @@ impl RelayTask {
     fn on_held(&self, waiters: Vec<Waiter>) {
         self.counters.held.fetch_add(waiters.len() as u64, Ordering::Relaxed);
         for waiter in waiters {
-            // A client that has gone does not want to know.
+            // The client may have gone.
             let _ = waiter.done.send(());
         }
     }
 
-    fn send_bundles(&mut self) {
+    fn send_batches(&mut self) {
         let now = Instant::now();
         self.forget_given_up(now);
-        self.gathers_until = None;
+        self.batches_until = None;
         while self.table.has_room()
             && let Some(first) = self.queue.front().map(|first| first.since)
         {
             let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
             if !is_full && let Some(until) = self.table.waits_until(first, now) {
-                self.gathers_until = Some(until);
+                self.batches_until = Some(until);
                 return;
             }
-            let mut bundle = BundleBuilder::new();
+            let mut batch = BundleBuilder::new();
             let mut waiters = Vec::new();
-            while self.queue.front().is_some_and(|next| fits(&bundle, next))
+            while self.queue.front().is_some_and(|next| fits(&batch, next))
                 && let Some(next) = self.queue.pop_front()
             {
                 self.queued_bytes -= next.bytes();
-                push(&mut bundle, &next.channel, next.order);
+                push(&mut batch, &next.channel, next.order);
                 waiters.push(next.waiter);
             }
-            self.table.submit(bundle.finish(), waiters, now);
+            self.table.submit(batch.finish(), waiters, now);
         }
     }
 
-    /// What was not sent by the time its client was told so is not sent any more, and makes room.
+    /// Drops unsent envelopes whose clients have timed out, which frees their room.
     fn forget_given_up(&mut self, now: Instant) {
         while self.queue.front().is_some_and(|oldest| oldest.since + SUBMIT_TIMEOUT <= now) {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
@@ -281,25 +284,25 @@ impl RelayTask {
     }
 }
 
-/// The first always does: what was admitted is within the bounds of a request's body.
-fn fits(bundle: &BundleBuilder, next: &Waiting) -> bool {
-    bundle.is_empty()
-        || (bundle.len() < BATCH_ENVELOPES_MAX
-            && bundle.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
-            && has_room_for(bundle, &next.channel, &next.order))
+/// The first envelope always fits: admission keeps it within the bounds of a request's body.
+fn fits(batch: &BundleBuilder, next: &Waiting) -> bool {
+    batch.is_empty()
+        || (batch.len() < BATCH_ENVELOPES_MAX
+            && batch.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
+            && has_room_for(batch, &next.channel, &next.order))
 }
 
-fn has_room_for(bundle: &BundleBuilder, channel: &ChannelId, order: &Order) -> bool {
+fn has_room_for(batch: &BundleBuilder, channel: &ChannelId, order: &Order) -> bool {
     match order {
-        Order::Envelope { sequence, envelope } => bundle.has_room_for(channel, *sequence, envelope),
-        Order::Config { envelope, .. } => bundle.has_room_for_config(channel, envelope),
+        Order::Envelope { sequence, envelope } => batch.has_room_for(channel, *sequence, envelope),
+        Order::Config { envelope, .. } => batch.has_room_for_config(channel, envelope),
     }
 }
 
-fn push(bundle: &mut BundleBuilder, channel: &ChannelId, order: Order) {
+fn push(batch: &mut BundleBuilder, channel: &ChannelId, order: Order) {
     match order {
-        Order::Envelope { sequence, envelope } => bundle.push(channel, sequence, envelope),
-        Order::Config { sequence, envelope } => bundle.push_config(channel, sequence, envelope),
+        Order::Envelope { sequence, envelope } => batch.push(channel, sequence, envelope),
+        Order::Config { sequence, envelope } => batch.push_config(channel, sequence, envelope),
     }
 }
 
@@ -338,7 +341,7 @@ mod tests {
         task.table.unheld().next().unwrap().value().id
     }
 
-    /// The node says that the session has ended. Gives back the number of the one that stands `later`.
+    /// Lets the node end the session. Returns the session's number after the time `later`.
     fn refuse(task: &mut RelayTask, later: Duration) -> u64 {
         let RequestId { session, sequence, .. } = asked(task);
         let digest = task.table.unheld().next().unwrap().digest();

@@ -39,7 +39,7 @@ pub const FRONTEND_TARGETS: TargetTable = &[
     ("frontend_shim::links::node_link", "frontend_shim::node_link"),
     ("frontend_shim::links::relay", "frontend_shim::relay"),
     ("frontend_shim::links::subscriptions", "frontend_shim::subscriptions"),
-    ("frontend_shim::process::config", "frontend_shim::config"),
+    ("frontend_shim::process::config::file", "frontend_shim::config"),
     ("frontend_shim::process::group_frontends", "frontend_shim::group_frontends"),
     ("frontend_shim::process::standalone", "frontend_shim::standalone"),
     ("replica_host::log::library_pace", "frontend_shim::library_pace"),
@@ -70,7 +70,7 @@ where
     Registry::default().with(Filter(filter, tables)).with(lines.event_format(Line(tables))).with(LibraryPace::default())
 }
 
-/// Applies a filter to released targets. It sees no fields, because no line of ours stands in a span.
+/// Applies a filter to released targets. It sees no fields, because no line of ours is inside a span.
 struct Filter(EnvFilter, &'static [TargetTable]);
 
 impl Layer<Registry> for Filter {

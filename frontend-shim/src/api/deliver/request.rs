@@ -1,19 +1,19 @@
-//! One Deliver request: what is checked before a position is looked at, in the order of contract §1.4.
+//! The checks of a Deliver request that precede its positions, in Fabric's order (docs/fabric-contract.md#deliver).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use fabric_proto::common::{ChannelHeader, Status};
+use fabric_proto::common::ChannelHeader;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::SeekErrorResponse;
 use fabric_proto::{Envelope, EnvelopeError};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 
-use super::access::AccessReject;
+use super::reject::RequestReject;
 use crate::admission::authentication::Timing;
-use crate::api::service::ThrottledAs;
+use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
 use crate::limits::DELIVER_REQUEST_BYTES_MAX;
 
@@ -24,7 +24,7 @@ pub struct ClientConnection {
     pub address: String,
     /// How its requests are tied to its TLS certificate.
     pub binding: TlsBinding,
-    /// Whom its envelopes count for where clients are slowed down; nobody without a certificate that was verified.
+    /// The identity under which its envelopes are throttled; `None` without a verified certificate.
     pub throttled_as: Option<ThrottledAs>,
 }
 
@@ -35,7 +35,8 @@ impl ClientConnection {
         Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None }
     }
 
-    /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in DER.
+    /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in
+    /// DER.
     #[must_use]
     pub fn over_tls(address: impl Into<String>, certificate: &[u8]) -> Self {
         Self {
@@ -46,7 +47,7 @@ impl ClientConnection {
     }
 }
 
-/// Whether requests must name the client's TLS certificate (contract §1.4: only with mutual TLS).
+/// Whether requests must name the client's TLS certificate (only with mutual TLS, docs/fabric-contract.md#deliver).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsBinding {
     /// No TLS, or the listener does not require client certificates.
@@ -56,44 +57,6 @@ pub enum TlsBinding {
         /// What requests must carry as `tls_cert_hash`.
         certificate_hash: [u8; 32],
     },
-}
-
-/// Why a request is not served.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RequestReject {
-    #[error("{0}")]
-    Unreadable(EnvelopeError),
-    #[error("the channel header has no timestamp")]
-    NoTimestamp,
-    #[error("the timestamp is too far from the clock here")]
-    Timestamp,
-    #[error("tls_cert_hash is not that of the client's certificate")]
-    Binding,
-    #[error("unknown channel")]
-    UnknownChannel,
-    #[error("the seek info does not parse: {0}")]
-    SeekInfo(prost::DecodeError),
-    #[error("the channel is in error")]
-    Unavailable,
-    #[error("{0} bytes are too many")]
-    TooLarge(usize),
-    #[error(transparent)]
-    Access(#[from] AccessReject),
-    #[error("the range begins or ends nowhere: {}", .0.as_str_name())]
-    Position(Status),
-}
-
-impl RequestReject {
-    /// The status that ends the stream.
-    pub fn status(&self) -> Status {
-        match self {
-            Self::UnknownChannel => Status::NotFound,
-            Self::Unavailable => Status::ServiceUnavailable,
-            Self::Access(reject) => reject.status(),
-            Self::Position(status) => *status,
-            _ => Status::BadRequest,
-        }
-    }
 }
 
 /// True if the client wants nothing from a channel that is in error; unknown numbers are taken as this.
@@ -121,7 +84,7 @@ pub(super) fn open(
     Ok((envelope, channel))
 }
 
-/// The next ones: what is sought, and whether the channel is in a state to serve it.
+/// The next checks: the seek info, and whether the channel's state allows serving it.
 pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<SeekInfo, RequestReject> {
     let seek = SeekInfo::decode(envelope.data().clone()).map_err(RequestReject::SeekInfo)?;
     if !channel.state().is_served(is_strict(&seek)) {

@@ -1,10 +1,11 @@
-//! `grpc.health.v1.Health/Check`: every service of ours is serving as long as somebody answers.
+//! `grpc.health.v1.Health/Check`: every service of ours is serving as long as the process answers.
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
 use tonic::Status;
 
+use crate::api::grpc_frame::frame;
 use crate::api::received::Received;
 
 /// Answers the first message of a call. Items are whole gRPC messages.
@@ -20,7 +21,7 @@ where
         if !KNOWN.contains(&request.service.as_str()) {
             return Err(Status::not_found("unknown service"));
         }
-        Ok(super::frame(SERVING))
+        Ok(frame(SERVING))
     })
 }
 
@@ -31,7 +32,7 @@ struct CheckRequest {
     service: String,
 }
 
-/// What may be asked for; nothing means the whole server.
+/// The known service names; the empty one means the whole server.
 const KNOWN: [&str; 3] = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
 /// `HealthCheckResponse{status: SERVING}`.
 const SERVING: &[u8] = &[0x08, 0x01];

@@ -1,8 +1,8 @@
-//! The memory for messages of clients that are under way: announced but not whole, or whole and waiting to be judged.
+//! The memory for client messages under way: partly received, or complete and waiting for validation.
 //!
-//! Bounded in bytes for the process and for each host. A message has room for all of its bytes before any of them is kept, so those that have begun can
-//! end. Short messages have room of their own, which long ones cannot take. A message that does not go on is given up after a while, and sooner when
-//! others need its room.
+//! It is bounded in bytes for the process and for each host. A message reserves its whole length before any byte is
+//! kept, so every started message can finish. Short messages have their own quota, which long ones cannot take. A
+//! stalled message is dropped after a timeout, which is shorter when others need its room.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::api::allowance::{Allowance, Host, Lack, Share};
-use crate::api::received::Repute;
+use crate::api::received::Authorisation;
 use crate::limits::{
-    CONNECTION_WAITING_BYTES_MAX, MESSAGE_PATIENCE, MESSAGE_PATIENCE_IN_NEED, MESSAGE_STEP_BYTES, MESSAGES_BYTES_MAX,
-    MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX, STREAM_WINDOW_BYTES,
+    CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
+    MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX,
+    STREAM_WINDOW_BYTES,
 };
 
-/// The room of one process.
+/// The message quotas of one process.
 #[derive(Debug)]
 pub(super) struct MessageRoom {
     short: Arc<Allowance>,
@@ -25,38 +26,38 @@ pub(super) struct MessageRoom {
     whole: Arc<Allowance>,
     /// For streams with a message that waits for room.
     waiting: Arc<Allowance>,
-    patience: Patience,
+    timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
 }
 
-/// The connection that messages come over. Clones are the same.
+/// The connection that messages come over. Clones share its state.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
-    pub repute: Repute,
+    pub authorisation: Authorisation,
     /// For its messages that wait for room.
     waiting: Arc<Allowance>,
 }
 
 impl Sender {
     pub fn at(host: Host) -> Self {
-        Self { host, repute: Repute::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
+        Self { host, authorisation: Authorisation::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
     }
 }
 
-/// For how long a message may stand still.
+/// How long a message may stall.
 #[derive(Clone, Copy, Debug)]
-struct Patience {
+struct StallTimeouts {
     usual: Duration,
-    in_need: Duration,
+    under_pressure: Duration,
 }
 
 #[derive(Debug)]
 struct UnfinishedMessages {
     all: Vec<Weak<Unfinished>>,
-    /// Those that have ended are swept when there are so many.
+    /// The length at which ended messages are swept.
     swept_at: usize,
-    /// When somebody last looked for one that stands still.
+    /// The time of the last search for stalled messages.
     searched: Instant,
 }
 
@@ -72,7 +73,7 @@ pub(super) struct Unfinished {
 struct Part {
     bytes: BytesMut,
     share: Share,
-    /// When it last went on, and how far it had come.
+    /// The time and length of its last progress.
     step: (Instant, usize),
 }
 
@@ -82,19 +83,20 @@ pub(super) struct GivenUp;
 
 impl Default for MessageRoom {
     fn default() -> Self {
-        let patience = Patience { usual: MESSAGE_PATIENCE, in_need: MESSAGE_PATIENCE_IN_NEED };
-        Self::new(MESSAGES_SHORT_BYTES_MAX, MESSAGES_BYTES_MAX, patience)
+        let timeouts =
+            StallTimeouts { usual: MESSAGE_STALL_TIMEOUT, under_pressure: MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE };
+        Self::new(MESSAGES_SHORT_BYTES_MAX, MESSAGES_BYTES_MAX, timeouts)
     }
 }
 
 impl MessageRoom {
-    fn new(short_bytes_max: usize, long_bytes_max: usize, patience: Patience) -> Self {
+    fn new(short_bytes_max: usize, long_bytes_max: usize, timeouts: StallTimeouts) -> Self {
         Self {
             short: Allowance::new(short_bytes_max),
             long: Allowance::new(long_bytes_max),
             whole: Allowance::new(MESSAGES_WHOLE_BYTES_MAX),
             waiting: Allowance::new(MESSAGES_WAITING_BYTES_MAX),
-            patience,
+            timeouts,
             unfinished: Mutex::new(UnfinishedMessages {
                 all: Vec::new(),
                 swept_at: SWEPT_MIN,
@@ -103,7 +105,7 @@ impl MessageRoom {
         }
     }
 
-    /// Room for a message of so many bytes. `None` if there is none now.
+    /// Room for a message of `length` bytes; `None` if there is none now.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
         let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
@@ -119,9 +121,10 @@ impl MessageRoom {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Room to wait for room, unread. There is none for a stranger: what is not read stays in buffers of the connection, which nobody counts.
+    /// Room for a message to wait unread. An unauthorised connection gets none: unread bytes stay in the connection's
+    /// buffers, which are not accounted.
     pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
-        if sender.repute.is_stranger() {
+        if sender.authorisation.is_unauthorised() {
             return None;
         }
         let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
@@ -141,22 +144,22 @@ impl MessageRoom {
         message
     }
 
-    /// How long until a message is given up that does not go on. Nothing if that is now.
+    /// The time until a stalled message is given up; `None` if that is now.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
-        let still = message.stands_still_for()?;
-        self.patience.usual.checked_sub(still).filter(|left| !left.is_zero())
+        let still = message.stalled_for()?;
+        self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Gives up messages that stand still, of those whose room is needed.
+    /// Gives up the stalled messages whose room is needed.
     fn make_room(&self, allowance: &Arc<Allowance>, lack: Lack) {
         let mut unfinished = self.unfinished();
-        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.patience.in_need) {
+        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
             return;
         }
         unfinished.searched = Instant::now();
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             message.part().take_if(|part| {
-                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.patience.in_need
+                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
             });
         }
     }
@@ -183,7 +186,7 @@ impl Unfinished {
     }
 
     /// `None` if it was given up.
-    fn stands_still_for(&self) -> Option<Duration> {
+    fn stalled_for(&self) -> Option<Duration> {
         self.part().as_ref().map(|part| part.step.0.elapsed())
     }
 
@@ -194,11 +197,11 @@ impl Unfinished {
 
 /// What a message takes besides its bytes.
 const OVERHEAD_BYTES: usize = 512;
-/// A message that comes in so many steps, each just in time, is the slowest there is.
+/// The slowest possible message arrives in this many steps, each just in time.
 const STEPS_MAX: usize = 16;
-/// From one search for messages that stand still to the next.
+/// The least interval between searches for stalled messages.
 const SEARCHES_APART: Duration = Duration::from_millis(100);
-/// So few are never worth a sweep.
+/// Fewer entries are not worth a sweep.
 const SWEPT_MIN: usize = 1024;
 
 #[cfg(test)]
@@ -207,10 +210,11 @@ mod tests {
     use super::*;
 
     const LONG: usize = 1 << 20;
-    const PATIENCE: Patience = Patience { usual: Duration::from_secs(1), in_need: Duration::from_millis(400) };
+    const TIMEOUTS: StallTimeouts =
+        StallTimeouts { usual: Duration::from_secs(1), under_pressure: Duration::from_millis(400) };
 
     fn room() -> MessageRoom {
-        MessageRoom::new(1 << 20, 4 * LONG, PATIENCE)
+        MessageRoom::new(1 << 20, 4 * LONG, TIMEOUTS)
     }
 
     fn host(number: u8) -> Host {
@@ -242,7 +246,7 @@ mod tests {
         let (still, going) = (begin(&room, 1).unwrap(), begin(&room, 2).unwrap());
         let third = begin(&room, 3).unwrap();
         assert!(begin(&room, 4).is_none(), "room for three with what hangs around them");
-        std::thread::sleep(PATIENCE.in_need * 3 / 2);
+        std::thread::sleep(TIMEOUTS.under_pressure * 3 / 2);
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
         assert!(begin(&room, 4).is_some());
@@ -250,7 +254,7 @@ mod tests {
         assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
         assert!(room.time_left(&going).is_some());
-        std::thread::sleep(PATIENCE.usual);
+        std::thread::sleep(TIMEOUTS.usual);
         assert_eq!(room.time_left(&going), None, "also when nobody needs the room");
     }
 
