@@ -1,10 +1,12 @@
-//! Fabric's own interface from the other side: signed envelopes in by Broadcast, blocks out by Deliver, and how long it
-//! took in between. A node follows channels with it; `dev`, tests and the load generator drive load.
+//! A client of Fabric's Broadcast and Deliver services.
 //!
-//! Four parts. [`EnvelopeFactory`] signs as a client of the channel.
-//! [`BroadcastClient`] keeps many envelopes of one stream in flight. [`DeliverClient`] yields blocks.
-//! [`LatencyRecorder`] pairs what was submitted with what was delivered. [`OpenLoop`] puts them together: envelopes fall
-//! due at a rate, whatever becomes of the ones before, and latency counts from the moment they were due.
+//! A node uses it to follow channels. `dev`, the tests and the load generator use it to send load.
+//!
+//! - [`EnvelopeFactory`] signs envelopes as a client of the channel.
+//! - [`BroadcastClient`] keeps many envelopes in flight on one stream.
+//! - [`DeliverClient`] yields blocks.
+//! - [`LatencyRecorder`] matches submitted envelopes with delivered ones.
+//! - [`OpenLoop`] sends envelopes at a fixed rate, regardless of earlier ones. Latency counts from the due time.
 
 mod broadcast;
 mod connection;

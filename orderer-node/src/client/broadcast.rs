@@ -1,4 +1,6 @@
-//! A Broadcast stream with many envelopes in flight. Answers come in the order of the envelopes (contract 1.3).
+//! A Broadcast stream with many envelopes in flight.
+//!
+//! Answers arrive in the order of the envelopes (docs/fabric-contract.md#broadcast).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,8 +16,8 @@ use tonic::Streaming;
 use super::connection::{ClientError, Connection};
 use super::limits::STREAM_OUTSTANDING_MAX;
 
-/// One Broadcast stream. After an answer other than SUCCESS the server ends it, and what was in flight behind is told
-/// that it is closed. Dropping the client drops the stream.
+/// One Broadcast stream. The server ends it after an answer other than SUCCESS, and the envelopes still in flight then
+/// fail with [`ClientError::Closed`]. Dropping the client drops the stream.
 #[derive(Debug)]
 pub struct BroadcastClient {
     sending: Mutex<Sending>,
@@ -27,13 +29,13 @@ pub struct BroadcastClient {
 /// The answer to one envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The status.
+    /// SUCCESS if the envelope was accepted for ordering.
     pub status: Status,
-    /// What is said about it; empty with SUCCESS.
+    /// The server's reason; empty with SUCCESS.
     pub info: String,
 }
 
-/// An envelope on its way.
+/// A submitted envelope whose answer can be awaited.
 #[derive(Debug)]
 pub struct Pending {
     answer: oneshot::Receiver<Result<Answer, ClientError>>,
@@ -42,12 +44,12 @@ pub struct Pending {
 
 #[derive(Debug)]
 struct Sending {
-    /// Bounded by the places.
+    /// Bounded by the semaphore `places`.
     envelopes: mpsc::UnboundedSender<Bytes>,
     waiting: Arc<Mutex<Waiting>>,
 }
 
-/// Who waits for an answer, in the order of the stream.
+/// The submissions that await an answer, in stream order.
 #[derive(Debug)]
 enum Waiting {
     Open(VecDeque<(oneshot::Sender<Result<Answer, ClientError>>, OwnedSemaphorePermit)>),
@@ -55,7 +57,7 @@ enum Waiting {
 }
 
 impl BroadcastClient {
-    /// Opens a stream on a connection. It fails, if it does, at the first [`Self::submit`] or answer.
+    /// Opens a stream on a connection. A failure to open shows at the first [`Self::submit`] or answer.
     #[must_use]
     pub fn open(connection: &Connection) -> Self {
         let (envelopes, receiver) = mpsc::unbounded_channel();
@@ -71,10 +73,10 @@ impl BroadcastClient {
         }
     }
 
-    /// Sends an envelope; waits first while [`STREAM_OUTSTANDING_MAX`] are not answered.
+    /// Sends an envelope. Waits first while [`STREAM_OUTSTANDING_MAX`] envelopes are unanswered.
     ///
     /// # Errors
-    /// The stream is closed, and why.
+    /// The stream is closed; the error gives the reason.
     pub async fn submit(&self, envelope: Bytes) -> Result<Pending, ClientError> {
         let place = Arc::clone(&self.places).acquire_owned().await;
         let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,7 +88,7 @@ impl BroadcastClient {
         let place = place.map_err(|_| self.connection.closed("the stream is closed"))?;
         let (sender, answer) = oneshot::channel();
         queue.push_back((sender, place));
-        // Sending fails only behind a reader that has ended, which then answers for it.
+        // Sending fails only if the reader task has ended, and that task fails the submission.
         let _ = sending.envelopes.send(envelope);
         Ok(Pending { answer, connection: self.connection.clone() })
     }
@@ -96,13 +98,13 @@ impl Pending {
     /// Waits for the answer.
     ///
     /// # Errors
-    /// The stream ended before; the envelope may or may not have been taken.
+    /// The stream ended first. The server may or may not have accepted the envelope.
     pub async fn answer(self) -> Result<Answer, ClientError> {
         self.answer.await.unwrap_or_else(|_| Err(self.connection.closed("the client was dropped")))
     }
 }
 
-/// Reads answers until the stream ends, then tells everybody who waits.
+/// Reads answers until the stream ends, then fails all pending submissions.
 async fn read(
     connection: Connection,
     envelopes: UnboundedReceiverStream<Bytes>,
@@ -133,7 +135,7 @@ async fn read_answers(connection: &Connection, mut answers: Streaming<Bytes>, wa
         let answer = Answer { status: response.status(), info: response.info };
         let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let Waiting::Open(queue) = &mut *waiting else { return connection.closed("the stream is closed") };
-        // An answer to nothing: the two sides no longer agree on what belongs to what.
+        // An answer without a submission: later answers can no longer be matched to envelopes.
         let Some((sender, _)) = queue.pop_front() else { return connection.malformed() };
         let _ = sender.send(Ok(answer));
     }

@@ -1,4 +1,4 @@
-//! Where an ordering service is reached, and a connection to it.
+//! Connections to an ordering service over TLS, TCP or a Unix socket.
 
 use std::future::Future;
 use std::io;
@@ -20,7 +20,7 @@ use tonic::codegen::http::Uri;
 
 use super::limits::CONNECT_TIMEOUT;
 
-/// Where an ordering service is reached. Cloning is cheap.
+/// The address of an ordering service, with its transport. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     name: String,
@@ -34,53 +34,53 @@ enum Way {
     Unix { path: PathBuf },
 }
 
-/// An HTTP/2 connection. Clones share it; each stream of it is opened separately.
+/// An HTTP/2 connection. Clones share it; each stream is opened separately.
 #[derive(Clone, Debug)]
 pub struct Connection {
     name: Arc<str>,
     channel: tonic::transport::Channel,
 }
 
-/// Why a client has no answer.
+/// Why a call got no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     /// TLS files that cannot be used.
     #[error("{0}")]
     Material(String),
-    /// No connection.
+    /// The connection could not be established.
     #[error("cannot connect to {endpoint}: {why}")]
     Connect {
-        /// Where to.
+        /// The address or path that was dialled.
         endpoint: String,
-        /// What went wrong.
+        /// The innermost cause.
         why: String,
     },
     /// The stream failed, or ended before the answer.
     #[error("{endpoint}: the stream ended: {why}")]
     Closed {
-        /// Whose stream.
+        /// The address or path of the server.
         endpoint: String,
-        /// What the other side said, or what happened.
+        /// The server's message, or the local cause.
         why: String,
     },
-    /// A Deliver request was refused, or broke off, with this status.
+    /// The server refused or aborted a Deliver request.
     #[error("{endpoint}: Deliver ended with status {status}")]
     Status {
-        /// Who said so.
+        /// The address or path of the server.
         endpoint: String,
-        /// Name of the status, as `NOT_FOUND`.
+        /// The name of the status, such as `NOT_FOUND`.
         status: String,
     },
-    /// An answer that is none.
+    /// The server's answer does not parse, or matches no request.
     #[error("{endpoint}: an answer does not parse")]
     Malformed {
-        /// Whose.
+        /// The address or path of the server.
         endpoint: String,
     },
 }
 
 impl Endpoint {
-    /// TLS at `host:port`, trusting the authorities in the PEM file `ca`; with `identity`, presenting it if asked.
+    /// TLS to `host:port`, trusting the CAs in the PEM file `ca`. Presents `identity` if the server asks for one.
     ///
     /// # Errors
     /// [`ClientError::Material`] names the file.
@@ -89,10 +89,10 @@ impl Endpoint {
         Self::trusting(address, authorities, identity)
     }
 
-    /// TLS at `host:port`, trusting these authorities; with `identity`, presenting it if asked.
+    /// TLS to `host:port`, trusting these CAs. Presents `identity` if the server asks for one.
     ///
     /// # Errors
-    /// [`ClientError::Material`] says which is unusable.
+    /// [`ClientError::Material`] names the unusable certificate or key.
     pub fn trusting(
         address: &str,
         authorities: Vec<CertificateDer<'static>>,
@@ -103,19 +103,19 @@ impl Endpoint {
         Ok(Self { name: address.to_owned(), way: Way::Tls { address: address.to_owned(), config } })
     }
 
-    /// In the clear at `host:port`.
+    /// Plaintext TCP to `host:port`.
     #[must_use]
     pub fn tcp(address: &str) -> Self {
         Self { name: address.to_owned(), way: Way::Tcp { address: address.to_owned() } }
     }
 
-    /// A Unix socket.
+    /// Plaintext over the Unix socket at `path`.
     #[must_use]
     pub fn unix(path: &Path) -> Self {
         Self { name: path.display().to_string(), way: Way::Unix { path: path.to_owned() } }
     }
 
-    /// The address or path.
+    /// The address or socket path, as errors show it.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -127,7 +127,7 @@ impl Endpoint {
     /// [`ClientError::Connect`].
     pub async fn connect(&self) -> Result<Connection, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
-        // The authority only names the server in requests; the connector knows where to go.
+        // The URI only fills the authority of requests; the connector chooses the destination.
         let settings = tonic::transport::Endpoint::from_static("http://localhost")
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
@@ -141,13 +141,13 @@ impl Endpoint {
 }
 
 impl Connection {
-    /// The address or path it leads to.
+    /// The address or socket path of the server.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// For calls of other services than the ordering service's. Clones share the connection.
+    /// The gRPC channel, for calls to other services of the same server. Clones share the connection.
     #[must_use]
     pub fn channel(&self) -> tonic::transport::Channel {
         self.channel.clone()
@@ -166,7 +166,7 @@ impl Connection {
     }
 }
 
-/// The error that everything else is wrapped around says what happened.
+/// The text of the root cause, which the outer errors only wrap.
 fn innermost(error: &dyn std::error::Error) -> String {
     match error.source() {
         Some(source) => innermost(source),
@@ -174,7 +174,7 @@ fn innermost(error: &dyn std::error::Error) -> String {
     }
 }
 
-/// Makes the byte stream of a connection, whatever URI it is asked for.
+/// Opens the byte stream of a connection, ignoring the URI.
 #[derive(Clone)]
 struct Connector(Way);
 
@@ -211,6 +211,6 @@ trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for IO {}
 
-/// So that a block of usual size arrives without waiting for credit.
+/// Large enough that a block of usual size arrives without waiting for flow-control credit.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;

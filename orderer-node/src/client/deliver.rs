@@ -1,4 +1,4 @@
-//! A Deliver stream (contract 1.4).
+//! A Deliver stream (docs/fabric-contract.md#deliver).
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, Status};
@@ -14,42 +14,42 @@ use tonic::Streaming;
 use super::connection::{ClientError, Connection};
 use super::envelopes::EnvelopeFactory;
 
-/// A place in a chain.
+/// The start or end of a range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// Block 0.
+    /// The genesis block.
     Oldest,
-    /// The last block there is.
+    /// The newest block at the time of the request.
     Newest,
-    /// The block that comes next.
+    /// The next block to be committed.
     NextCommit,
-    /// This block.
+    /// The block with this number.
     Number(u64),
-    /// As an end only: never.
+    /// No end. Valid only as the end of a range.
     Never,
 }
 
-/// Whether blocks come whole.
+/// Which parts of a block are delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Yes.
+    /// Whole blocks.
     Blocks,
-    /// Without data, except configuration blocks.
+    /// Blocks without their data, except config blocks.
     HeadersWithSignatures,
 }
 
-/// A range of blocks. Blocks that are not there yet are waited for.
+/// A range of blocks. The server waits for blocks that do not exist yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seek {
-    /// The first block.
+    /// The first block, inclusive.
     pub from: Position,
-    /// The last block.
+    /// The last block, inclusive.
     pub to: Position,
-    /// What to send of each.
+    /// Which parts of each block to send.
     pub content: Content,
 }
 
-/// A Deliver stream. Several ranges can be asked for, one after another.
+/// A Deliver stream. It can request several ranges, one after another.
 #[derive(Debug)]
 pub struct DeliverClient {
     connection: Connection,
@@ -107,7 +107,7 @@ impl Position {
 }
 
 impl DeliverClient {
-    /// Opens a stream and asks for a range, signed by `factory`.
+    /// Opens a stream and requests a range, signed by `factory`.
     ///
     /// # Errors
     /// The stream cannot be opened.
@@ -120,7 +120,7 @@ impl DeliverClient {
         Ok(Self { connection: connection.clone(), factory: factory.clone(), requests, responses })
     }
 
-    /// Asks for another range on the same stream, after [`Self::next`] has said that the one before is over.
+    /// Requests another range on the same stream, after [`Self::next`] has returned `None` for the previous one.
     ///
     /// # Errors
     /// The stream is closed.
@@ -129,7 +129,7 @@ impl DeliverClient {
         sent.map_err(|_| self.connection.closed("the server ended it"))
     }
 
-    /// The next block of the range; `None` behind the last one.
+    /// The next block of the range; `None` after the last one.
     ///
     /// # Errors
     /// A status other than SUCCESS, an answer that does not parse, or the end of the stream.

@@ -1,5 +1,7 @@
-//! Making envelopes as a client of the channel makes them: ECDSA P-256 with low S, a fresh nonce, the transaction id
-//! that follows from it (contract Appendix A, 7.5).
+//! Signs envelopes as a client of the channel.
+//!
+//! Each has a fresh nonce, the transaction id derived from it, and an ECDSA P-256 signature with low S
+//! (docs/fabric-contract.md#field-numbers, docs/fabric-contract.md#signing).
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -32,8 +34,8 @@ impl EnvelopeFactory {
         Self { channel, identity, tls_cert_hash: Bytes::new() }
     }
 
-    /// Binds what it signs to connections that show this certificate, as a listener with mutual TLS demands of Deliver
-    /// requests (contract 1.4).
+    /// Binds the envelopes to connections that present this certificate. A listener with mutual TLS requires that of
+    /// Deliver requests (docs/fabric-contract.md#deliver).
     #[must_use]
     pub fn bound_to(self, certificate: &CertificateDer<'_>) -> Self {
         Self { tls_cert_hash: Bytes::copy_from_slice(&Sha256::digest(certificate)), ..self }
@@ -53,8 +55,8 @@ impl EnvelopeFactory {
         &self.channel
     }
 
-    /// An encoded envelope of type ENDORSER_TRANSACTION around `data`. It need not be a transaction: the ordering
-    /// service does not look, and a peer commits it as invalid.
+    /// An encoded envelope of type ENDORSER_TRANSACTION around `data`. The data need not be a transaction: the ordering
+    /// service does not parse it, and a peer commits it as invalid.
     ///
     /// # Panics
     /// The system has no randomness.
@@ -63,7 +65,7 @@ impl EnvelopeFactory {
         self.envelope(HeaderType::EndorserTransaction, data)
     }
 
-    /// The same, around so many bytes of zero.
+    /// Like [`Self::transaction`], around `data_bytes` zero bytes.
     ///
     /// # Panics
     /// The system has no randomness.

@@ -1,5 +1,7 @@
-//! One Broadcast stream of the load: takes envelopes as they fall due, keeps many in flight, and sends again what was
-//! neither taken nor refused for good. Sending the same envelope twice is harmless: it is ordered once.
+//! One Broadcast stream of an open-loop load.
+//!
+//! It keeps many envelopes in flight and resends those that were neither accepted nor permanently refused. Resending is
+//! harmless: an envelope is ordered only once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,7 +30,7 @@ pub(super) struct Lane {
     /// The endpoint that is tried first.
     home: usize,
     jobs: mpsc::Receiver<Job>,
-    /// To be sent again, before anything new.
+    /// Envelopes to resend before any new one.
     again: VecDeque<Job>,
     shared: Arc<Shared>,
 }
@@ -44,7 +46,7 @@ impl Lane {
         Self { endpoints, home, jobs, again: VecDeque::new(), shared }
     }
 
-    /// Runs until no envelope falls due any more and all have come to an end.
+    /// Runs until the queue is closed and every envelope is accepted or permanently refused.
     pub(super) async fn run(mut self) {
         loop {
             let client = self.connect().await;
@@ -95,7 +97,7 @@ impl Lane {
         if is_over && self.again.is_empty() { Remaining::Nothing } else { Remaining::Something }
     }
 
-    /// Takes note of an answer; says whether the stream is still good.
+    /// Records an answer. Returns whether the stream is still usable.
     fn on_answer(&mut self, job: Job, answer: Result<Answer, ClientError>) -> bool {
         match answer {
             Ok(Answer { status: Status::Success, .. }) => {

@@ -1,4 +1,4 @@
-//! From submitted to delivered: how long it took, and whether it happened at all.
+//! Matches submitted envelopes with delivered ones, to measure latency and loss.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::limits::{DELIVERED_REMEMBERED_MAX, LATENCY_MAX};
 
-/// What an envelope is recognised by in a block: SHA-256 of its bytes.
+/// Identifies an envelope in a block: the SHA-256 of its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EnvelopeKey([u8; 32]);
 
@@ -22,33 +22,33 @@ impl EnvelopeKey {
     }
 }
 
-/// Pairs submissions with deliveries. Shared by those who submit and those who receive.
+/// Matches submissions with deliveries. Senders and receivers share one recorder.
 #[derive(Debug)]
 pub struct LatencyRecorder(Mutex<Record>);
 
-/// Latencies of what was delivered so far, from the moment it was due.
+/// Latencies of the envelopes delivered so far, counted from their due times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latencies {
-    /// Envelopes measured.
+    /// The number of envelopes measured.
     pub count: u64,
-    /// Half of them took at most so long.
+    /// The median.
     pub p50: Duration,
-    /// Nine of ten.
+    /// The 90th percentile.
     pub p90: Duration,
-    /// Ninety-nine of a hundred.
+    /// The 99th percentile.
     pub p99: Duration,
-    /// All but one of a thousand.
+    /// The 99.9th percentile.
     pub p999: Duration,
-    /// The longest.
+    /// The highest latency.
     pub max: Duration,
     /// The arithmetic mean.
     pub mean: Duration,
 }
 
-/// What has not come to an end.
+/// Envelopes that were not delivered exactly once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Unaccounted {
-    /// Answered with SUCCESS and not delivered: lost, once nothing is on its way any more.
+    /// Answered with SUCCESS but not delivered. They are lost if nothing is in flight any more.
     pub acknowledged: usize,
     /// Neither answered with SUCCESS nor delivered.
     pub unanswered: usize,
@@ -60,7 +60,7 @@ pub struct Unaccounted {
 struct Record {
     underway: HashMap<EnvelopeKey, Underway>,
     delivered: HashSet<EnvelopeKey>,
-    /// The same, oldest first.
+    /// The keys of `delivered`, oldest first.
     delivered_order: VecDeque<EnvelopeKey>,
     repeated: u64,
     histogram_us: Histogram<u64>,
@@ -79,7 +79,7 @@ impl Default for LatencyRecorder {
 }
 
 impl LatencyRecorder {
-    /// Nothing measured yet.
+    /// An empty recorder.
     #[must_use]
     pub fn new() -> Self {
         let max_us = LATENCY_MAX.as_micros() as u64;
@@ -93,24 +93,25 @@ impl LatencyRecorder {
         }))
     }
 
-    /// An envelope that fell due at `due` is about to be sent.
+    /// Records that an envelope, due at `due`, is about to be sent.
     pub fn on_submitted(&self, key: EnvelopeKey, due: Instant) {
         self.record().underway.insert(key, Underway { due, is_acknowledged: false });
     }
 
-    /// It was answered with SUCCESS.
+    /// Records that an envelope was answered with SUCCESS.
     pub fn on_acknowledged(&self, key: EnvelopeKey) {
         if let Some(underway) = self.record().underway.get_mut(&key) {
             underway.is_acknowledged = true;
         }
     }
 
-    /// It was refused for good: it is not expected any more.
+    /// Records that an envelope was permanently refused, so it is no longer expected.
     pub fn on_refused(&self, key: EnvelopeKey) {
         self.record().underway.remove(&key);
     }
 
-    /// An envelope arrived in a block at `at`; how long it took, if it is one of ours and arrives for the first time.
+    /// Records that an envelope arrived in a block at `at`. Returns its latency if it was submitted here and arrives
+    /// for the first time.
     pub fn on_delivered(&self, key: EnvelopeKey, at: Instant) -> Option<Duration> {
         let mut record = self.record();
         let Entry::Occupied(underway) = record.underway.entry(key) else {
@@ -131,7 +132,7 @@ impl LatencyRecorder {
         self.record().underway.len()
     }
 
-    /// What is missing or too much.
+    /// Counts the missing and the repeated envelopes.
     #[must_use]
     pub fn unaccounted(&self) -> Unaccounted {
         let record = self.record();
@@ -156,7 +157,7 @@ impl LatencyRecorder {
         }
     }
 
-    /// Forgets the latencies so far, not what is underway: what comes before is a warm-up.
+    /// Discards the latencies so far, as after a warm-up. Envelopes in flight stay tracked.
     pub fn reset_latencies(&self) {
         self.record().histogram_us.reset();
     }

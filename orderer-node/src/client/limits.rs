@@ -1,14 +1,14 @@
-//! Every bound of the load driver.
+//! The limits of the client.
 
 use std::time::Duration;
 
-/// Envelopes of one Broadcast stream that are not answered yet. What a server reads ahead is its own bound.
+/// Unanswered envelopes on one Broadcast stream. The server bounds its read-ahead separately.
 pub const STREAM_OUTSTANDING_MAX: usize = 4096;
 
-/// Envelopes that are submitted and not delivered yet. What falls due beyond is left out and counted.
+/// Envelopes submitted but not yet delivered. Further ones that fall due are skipped and counted.
 pub const OUTSTANDING_MAX: usize = 200_000;
 
-/// Delivered envelopes that are remembered to recognise one that comes again.
+/// Delivered envelopes that are remembered to detect duplicates.
 pub(super) const DELIVERED_REMEMBERED_MAX: usize = 200_000;
 
 /// Envelopes signed ahead of the time they fall due.
@@ -20,5 +20,5 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a lane waits before it connects again.
 pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest latency that is told apart from longer ones.
+/// The upper bound of a latency histogram; longer latencies count as this.
 pub(super) const LATENCY_MAX: Duration = Duration::from_secs(600);

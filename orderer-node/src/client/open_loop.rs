@@ -1,7 +1,7 @@
-//! Envelopes at a rate, whatever becomes of the ones before.
+//! An open-loop load: envelopes at a fixed rate, regardless of earlier ones.
 //!
-//! A slow service does not slow the load down, so that its latencies show: an envelope counts from the moment it was
-//! due, not from when there was room for it. What would exceed the bounds is left out and counted.
+//! A slow service does not slow the load down, which avoids coordinated omission: latency counts from the moment an
+//! envelope was due, not from when there was room for it. Envelopes beyond the limits are skipped and counted.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,18 +19,18 @@ use super::lane::{Job, Lane};
 use super::latency::{EnvelopeKey, LatencyRecorder};
 use super::limits::{OUTSTANDING_MAX, SIGNED_AHEAD_MAX, STREAM_OUTSTANDING_MAX};
 
-/// What load to make.
+/// The parameters of an open-loop load.
 #[derive(Clone, Debug)]
 pub struct LoadPlan {
     /// Where to send; each gets the same share. Not empty.
     pub endpoints: Vec<Endpoint>,
-    /// Broadcast streams to each of them, each on a connection of its own.
+    /// Broadcast streams per endpoint, each on its own connection.
     pub streams_per_endpoint: usize,
     /// Envelopes per second.
     pub rate_per_s: u32,
 }
 
-/// A load that is running. Dropping it ends it at once.
+/// A running load. Dropping it aborts it.
 #[derive(Debug)]
 pub struct OpenLoop {
     pacer: AbortOnDropHandle<()>,
@@ -38,20 +38,20 @@ pub struct OpenLoop {
     shared: Arc<Shared>,
 }
 
-/// What became of the envelopes so far.
+/// Counters of a load's envelopes by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadCounts {
     /// Envelopes that fell due.
     pub due: u64,
-    /// Of them, answered with SUCCESS.
+    /// Due envelopes that were answered with SUCCESS.
     pub acknowledged: u64,
-    /// Of them, refused for good.
+    /// Due envelopes that were permanently refused.
     pub refused: u64,
-    /// Of them, left out because too many were on their way.
+    /// Due envelopes that were skipped because too many were in flight.
     pub left_out: u64,
-    /// How often one was sent again.
+    /// How often an envelope was resent.
     pub resent: u64,
-    /// The last thing that went wrong.
+    /// The text of the latest error or refusal.
     pub trouble: Option<String>,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct Shared {
 }
 
 impl OpenLoop {
-    /// Starts sending `envelopes` at the rate of the plan; ends by itself when there are no more of them.
+    /// Starts sending `envelopes` at the rate of the plan. The load ends when they run out.
     #[must_use]
     pub fn start(plan: LoadPlan, envelopes: mpsc::Receiver<Bytes>, recorder: Arc<LatencyRecorder>) -> Self {
         let shared = Arc::new(Shared {
@@ -92,21 +92,21 @@ impl OpenLoop {
         Self { pacer, lanes, shared }
     }
 
-    /// What became of the envelopes so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counts(&self) -> LoadCounts {
         self.shared.counts()
     }
 
-    /// True when there were no more envelopes and all have been answered.
+    /// Whether the envelopes have run out and all are answered.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         self.pacer.is_finished() && self.lanes.iter().all(AbortOnDropHandle::is_finished)
     }
 
-    /// Lets no more envelopes fall due and waits until all are answered, at most for `patience`.
+    /// Stops sending new envelopes and waits up to `patience` for the remaining answers.
     pub async fn stop(self, patience: Duration) -> LoadCounts {
-        // With the pacer go the queues' senders, by which the lanes learn that nothing more comes.
+        // The pacer owns the senders of the queues, so dropping it tells the lanes to finish.
         drop(self.pacer);
         let answered = async {
             for lane in self.lanes {
@@ -136,8 +136,8 @@ impl Shared {
 }
 
 impl EnvelopeFactory {
-    /// Signs transactions with so many bytes of data on a thread of its own, a few thousand ahead of whoever takes
-    /// them. The thread ends when the receiver is dropped.
+    /// Signs transactions with `data_bytes` of data on a separate thread, a few thousand ahead of the consumer. The
+    /// thread ends when the receiver is dropped.
     #[must_use]
     pub fn sign_ahead(&self, data_bytes: usize) -> mpsc::Receiver<Bytes> {
         let (sender, receiver) = mpsc::channel(SIGNED_AHEAD_MAX);

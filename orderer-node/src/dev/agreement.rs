@@ -1,7 +1,8 @@
-//! Do all nodes have the same chain? Asked of each by Deliver, and checked as a peer checks it: numbers, links, data
-//! hashes, and the signatures against the BlockValidation policy of the channel (contract 3.5).
+//! Checks that all nodes deliver the same chain.
 //!
-//! Of blocks that were there before this run, only the headers are compared: they were checked when they were new.
+//! New blocks are verified as a peer verifies them: numbers, links, data hashes, and signatures against the channel's
+//! BlockValidation policy (docs/fabric-contract.md#block-verification). Of blocks from earlier runs only the headers
+//! are compared, because those runs verified them.
 
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ struct Reading {
 /// Reads the chain from every node and compares.
 ///
 /// # Errors
-/// A node does not deliver its chain, delivers a block that a peer would refuse, or another one than the others.
+/// A node does not deliver its chain, delivers a block that a peer would refuse, or differs from the other nodes.
 pub(super) async fn check(
     nodes: &[(String, Endpoint)],
     factory: &EnvelopeFactory,
@@ -90,7 +91,7 @@ async fn read(
     Ok(reading)
 }
 
-/// The next block of a range that the node has: it must come soon.
+/// The next block of a range that the node already stores, so a timeout is an error.
 async fn next(blocks: &mut DeliverClient) -> anyhow::Result<Option<Block>> {
     let next = tokio::time::timeout(BLOCK_TIMEOUT, blocks.next()).await;
     Ok(next.map_err(|_| anyhow::anyhow!("no block came within {} s", BLOCK_TIMEOUT.as_secs()))??)

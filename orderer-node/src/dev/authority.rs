@@ -1,8 +1,8 @@
-//! A certificate authority that issues what Fabric's cryptogen issues: the same subjects, extensions and key kind.
+//! A certificate authority that issues the same subjects, extensions and key type as Fabric's cryptogen.
 //!
-//! Keys are P-256, kept as PKCS#8 in PEM. Signatures on certificates are low-S, because Fabric compares identities by
-//! their bytes after rewriting high ones (contract 7.4): a certificate that needs no rewriting has one form only.
-//! A leaf also carries its own subject key identifier, which cryptogen leaves away and nobody minds.
+//! Keys are P-256, stored as PKCS#8 in PEM. Signatures on certificates are low-S: Fabric compares identities by their
+//! bytes after normalising high S (docs/fabric-contract.md#identity-validation), so a low-S certificate has only one
+//! form. Unlike cryptogen's, a leaf also carries a subject key identifier, which is harmless.
 
 use std::time::{Duration, SystemTime};
 
@@ -26,28 +26,28 @@ pub(super) struct Issued {
     pub(super) key_pem: String,
 }
 
-/// What a leaf is good for.
+/// The key usage of a leaf certificate.
 pub(super) enum Purpose {
-    /// To sign as a member: the organisational unit says in which role.
+    /// Signing as a member; the organisational unit gives the role.
     Enrolment {
         /// `orderer`, `peer`, `client` or `admin`.
         unit: &'static str,
     },
-    /// To shake hands on either side of a connection.
+    /// TLS, as server or client.
     Tls {
         /// Names and addresses at which it may serve; none for a client.
         names: Vec<String>,
     },
 }
 
-/// From when to when certificates are valid. All of one making have the same, so that none is valid before its issuer.
+/// The validity period. All certificates of one folder share it, so that none is valid before its issuer.
 #[derive(Clone, Copy)]
 pub(super) struct Lifetime {
     from: SystemTime,
 }
 
 impl Lifetime {
-    /// Ten years from now. They begin a little earlier, for clocks that are behind.
+    /// Ten years from now, backdated a little to tolerate clock skew.
     pub(super) fn from_now() -> Self {
         Self { from: SystemTime::now() - CLOCK_TOLERANCE }
     }
@@ -111,7 +111,7 @@ impl Authority {
     }
 }
 
-/// cryptogen's subject: a place, then what tells the holder apart, then its name.
+/// cryptogen's subject: the location, the distinguishing attribute, then the common name.
 fn subject(common_name: &str, kind: DnType, value: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     let name = &mut params.distinguished_name;
@@ -135,7 +135,7 @@ fn both_sides() -> Vec<ExtendedKeyUsagePurpose> {
     vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
 }
 
-/// A key whose signatures have the smaller of the two `s`.
+/// A key that makes low-S signatures.
 struct LowS(KeyPair);
 
 impl LowS {

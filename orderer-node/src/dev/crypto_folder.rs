@@ -1,9 +1,8 @@
-//! Keys and certificates of a small network, in the folders and under the names that Fabric's cryptogen uses.
+//! Generates the keys of a small network in the layout of Fabric's cryptogen (docs/fabric-contract.md#local-msp).
 //!
-//! One orderer organisation with as many orderers as there are nodes, one peer organisation with a peer and a user.
-//! Each organisation has an enrolment authority and a TLS authority, and tells roles apart by organisational unit. What
-//! is there already is never written over: the folder appears under its name when it is complete, or not at all.
-//! Contract 7.2.
+//! There is one orderer organisation with an orderer per node, and one peer organisation with a peer and a user. Each
+//! has an enrolment CA and a TLS CA, and assigns roles by organisational unit (NodeOUs). Existing keys are never
+//! overwritten. The folder is renamed into place when it is complete.
 
 use std::fs;
 use std::io::Write as _;
@@ -29,7 +28,7 @@ pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     }
     let unfinished = root.with_extension("unfinished");
     if unfinished.exists() {
-        // Nothing has ever used what an interrupted making left behind.
+        // An interrupted run left it behind; its keys were never used.
         fs::remove_dir_all(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
     }
     let lifetime = Lifetime::from_now();
@@ -71,7 +70,7 @@ impl Organisation {
         Ok(organisation)
     }
 
-    /// A machine of the organisation: `kind` is the folder for its like, `unit` its role.
+    /// Writes the keys of an orderer or peer. `kind` is the parent folder, `unit` the role.
     fn write_member(&self, kind: &str, host: &str, unit: &'static str) -> anyhow::Result<()> {
         let name = format!("{host}.{}", self.domain);
         let folder = self.folder.join(kind).join(&name);
@@ -81,7 +80,7 @@ impl Organisation {
         self.write_tls(&folder.join("tls"), "server", &tls)
     }
 
-    /// A person or program of the organisation.
+    /// Writes the keys of a user or administrator.
     fn write_user(&self, user: &str, unit: &'static str) -> anyhow::Result<()> {
         let name = format!("{user}@{}", self.domain);
         let folder = self.folder.join("users").join(&name);
@@ -103,14 +102,14 @@ impl Organisation {
         write(&folder.join(format!("{role}.key")), Mode::Private, &issued.key_pem)
     }
 
-    /// What every MSP folder of the organisation has: whom it trusts, and how it tells roles apart.
+    /// Writes what every MSP folder of the organisation shares: the trusted CAs and the NodeOUs.
     fn write_authorities(&self, msp: &Path) -> anyhow::Result<()> {
         let certificate = format!("cacerts/ca.{}-cert.pem", self.domain);
         write(&msp.join(&certificate), Mode::Public, self.enrolment.certificate_pem())?;
         let tls = msp.join(format!("tlscacerts/tlsca.{}-cert.pem", self.domain));
         write(&tls, Mode::Public, self.tls.certificate_pem())?;
         write(&msp.join("config.yaml"), Mode::Public, &node_units(&certificate))?;
-        // With units that name administrators the folder stays empty; Fabric's tools warn if it is missing.
+        // With NodeOUs the folder stays empty, but Fabric's tools warn if it is missing.
         create_folder(&msp.join("admincerts"))
     }
 }
@@ -124,7 +123,7 @@ fn node_units(certificate: &str) -> String {
     text
 }
 
-/// Who may read a file.
+/// File permissions.
 #[derive(Clone, Copy)]
 enum Mode {
     Private = 0o600,

@@ -1,4 +1,4 @@
-//! The folder that a network lives in: its keys and genesis block, and a folder for each node.
+//! The layout of a network's data folder.
 //!
 //! ```text
 //! DATA/lock                held while a network runs on this folder
@@ -7,13 +7,13 @@
 //! DATA/genesis2.block      of a second channel, and so on
 //! DATA/network.json        what runs, for programs
 //! DATA/nodes/oN/node.toml  configuration of a node, written at every start
-//! DATA/nodes/oN/node.log   what it says
+//! DATA/nodes/oN/node.log   its log
 //! DATA/nodes/oN/data/      its journal and ledgers
-//! DATA/frontends/fN/       the same of a frontend of its own
+//! DATA/frontends/fN/       the same for a standalone frontend
 //! ```
 //!
-//! Keys, genesis block and ledgers are made once and never written over. What is asked for at a later start has to
-//! agree with them.
+//! Keys, genesis block and ledgers are created once and never overwritten. The options of a later start must agree with
+//! them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -26,13 +26,13 @@ use super::genesis::ChannelPlan;
 use super::network::{NodePlan, read_genesis};
 use super::plan::ChannelOptions;
 
-/// The folder, held by this process.
+/// The data folder, locked by this process.
 pub(super) struct DataFolder {
     root: PathBuf,
     _lock: File,
 }
 
-/// Where the things are that make a network.
+/// The paths of a network's genesis blocks and keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Material {
     pub(super) genesis: PathBuf,
@@ -58,7 +58,7 @@ pub(super) struct NodeFiles {
     pub(super) broadcast_socket: PathBuf,
 }
 
-/// Files of a frontend of its own.
+/// Files of a standalone frontend.
 #[derive(Clone, Debug)]
 pub(super) struct FrontendFiles {
     pub(super) config: PathBuf,
@@ -68,10 +68,10 @@ pub(super) struct FrontendFiles {
 }
 
 impl DataFolder {
-    /// Creates the folder if it is not there, and holds it.
+    /// Creates the folder if necessary, and locks it.
     ///
     /// # Errors
-    /// It cannot be created, or another process holds it.
+    /// It cannot be created, or another process holds the lock.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         let root = path.canonicalize().with_context(|| format!("cannot read {}", path.display()))?;
@@ -91,10 +91,10 @@ impl DataFolder {
         &self.root
     }
 
-    /// Keys and genesis block of this folder's own, made at the first start and kept.
+    /// The keys and genesis block that the first start generates in this folder.
     ///
     /// # Errors
-    /// What is there does not agree with `options`, is incomplete, or cannot be read or written.
+    /// The existing files contradict `options`, are incomplete, or cannot be read or written.
     pub(super) fn own_material(&self, options: &ChannelOptions) -> anyhow::Result<Material> {
         let mut material = Material {
             genesis: self.root.join("genesis.block"),
@@ -151,7 +151,7 @@ impl DataFolder {
         Ok(Material { genesis: kept, further: Vec::new(), crypto })
     }
 
-    /// The files of a node; its folder is made if it is not there.
+    /// The files of a node. Creates its folder if necessary.
     ///
     /// # Errors
     /// It cannot be made.
@@ -166,7 +166,7 @@ impl DataFolder {
         })
     }
 
-    /// The files of a frontend of its own; its folder is made if it is not there.
+    /// The files of a standalone frontend. Creates its folder if necessary.
     ///
     /// # Errors
     /// It cannot be made.
@@ -190,7 +190,7 @@ impl DataFolder {
         Ok((folder, sockets))
     }
 
-    /// The folder itself, unless the path of a socket in it would be longer than the system takes.
+    /// The folder itself, unless a socket path in it would exceed the system's limit.
     fn sockets_folder(&self, folder: &Path) -> PathBuf {
         if folder.as_os_str().len() + "/broadcast.sock".len() <= SOCKET_PATH_BYTES_MAX {
             return folder.to_owned();
@@ -199,7 +199,7 @@ impl DataFolder {
         std::env::temp_dir().join(format!("orderer-node-{}", hex::encode(&digest[..8])))
     }
 
-    /// The genesis block of the first channel is written last: without it nothing else counts.
+    /// The genesis block of the first channel is written last: its presence marks the set as complete.
     fn make_genesis(&self, plan: &ChannelPlan, material: &mut Material) -> anyhow::Result<()> {
         for left_behind in material.further.drain(..) {
             fs::remove_file(&left_behind).with_context(|| format!("cannot remove {}", left_behind.display()))?;
@@ -231,7 +231,7 @@ impl DataFolder {
     }
 }
 
-/// Writes a file that is complete when it appears.
+/// Writes a file atomically.
 ///
 /// # Errors
 /// It cannot be written.
@@ -245,5 +245,5 @@ pub(super) fn write_whole(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Longest path of a Unix socket, without the zero behind it.
+/// The longest path of a Unix socket, without the terminating zero.
 const SOCKET_PATH_BYTES_MAX: usize = 107;

@@ -1,11 +1,11 @@
-//! What a person sees: on a terminal one line that is rewritten, elsewhere a line each second.
+//! Console output with a status line, which is rewritten on a terminal and appended elsewhere.
 
 use std::io::{IsTerminal as _, Write as _};
 
 /// Standard output.
 pub(super) struct Display {
     is_terminal: bool,
-    /// A status line stands on the terminal and is not ended.
+    /// The terminal shows a status line without a newline.
     is_line_open: bool,
 }
 
@@ -14,13 +14,13 @@ impl Display {
         Self { is_terminal: std::io::stdout().is_terminal(), is_line_open: false }
     }
 
-    /// Something that is to stay.
+    /// Prints a permanent line.
     pub(super) fn say(&mut self, text: &str) {
         self.end_line();
         self.write(&format!("{text}\n"));
     }
 
-    /// Where things stand; replaces what was said before.
+    /// Prints the status; on a terminal it replaces the previous one.
     pub(super) fn status(&mut self, text: &str) {
         if self.is_terminal {
             self.write(&format!("\r{text}{CLEAR_TO_END}"));
@@ -36,7 +36,7 @@ impl Display {
         }
     }
 
-    /// A reader that has gone away is no reason to stop.
+    /// Ignores errors: a closed pipe is no reason to stop the network.
     fn write(&mut self, text: &str) {
         let mut out = std::io::stdout().lock();
         let _ = out.write_all(text.as_bytes());

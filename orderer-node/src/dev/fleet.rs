@@ -1,4 +1,4 @@
-//! The processes of the nodes, and of frontends of their own: started together, watched, stopped together.
+//! Supervises the processes of the nodes and standalone frontends.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -36,7 +36,7 @@ struct Member {
     ended: Option<ExitStatus>,
 }
 
-/// A process that is no more.
+/// A process that has exited.
 #[derive(Clone, Debug)]
 pub(super) struct Ended {
     /// `node o1`, `frontend f1`.
@@ -45,21 +45,21 @@ pub(super) struct Ended {
     pub(super) log: PathBuf,
 }
 
-/// Where a node stands, by its own account.
+/// The state of a channel, from the status report of a node or frontend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) name: String,
     /// Blocks that clients see.
     pub(super) height: u64,
     pub(super) is_open: bool,
-    /// Place of the leader among the nodes.
+    /// The leader's index among the nodes.
     pub(super) leader: Option<u16>,
 }
 
-/// Are the ports of all nodes and frontends free?
+/// Checks that the ports of all nodes and frontends are free.
 ///
 /// # Errors
-/// Names the first that is not.
+/// Names the first busy port.
 pub(super) fn check_ports(nodes: &[NodePlan], frontends: &[FrontendPlan]) -> anyhow::Result<()> {
     let of_nodes = nodes.iter().map(|node| (node.listen, format!("node {}", node.name)));
     let of_frontends = frontends.iter().map(|frontend| (frontend.listen, format!("frontend {}", frontend.name)));
@@ -76,11 +76,10 @@ pub(super) fn check_ports(nodes: &[NodePlan], frontends: &[FrontendPlan]) -> any
 }
 
 impl Fleet {
-    /// Starts a process for each node: this program, as `node --config FILE`; and one for each frontend: the program
-    /// `frontend-shim` beside it.
+    /// Starts this program as `node --config FILE` for each node, and the `frontend-shim` beside it for each frontend.
     ///
     /// # Errors
-    /// One cannot be started; those that were are killed.
+    /// A process cannot be started; those already started are killed.
     pub(super) fn start(
         nodes: &[(NodePlan, NodeFiles)],
         frontends: &[(FrontendPlan, FrontendFiles)],
@@ -109,17 +108,17 @@ impl Fleet {
         self.members.iter().filter(|member| member.ended.is_none()).count()
     }
 
-    /// Nodes and frontends that have ended since this was last asked.
+    /// Nodes and frontends that have exited since the last call.
     pub(super) fn newly_ended(&mut self) -> Vec<Ended> {
         self.members.iter_mut().chain(&mut self.frontends).filter_map(Member::notice_end).collect()
     }
 
-    /// What the living nodes say about a channel; who does not answer within a second is left out.
+    /// The channel's status at each running node that answers within a second.
     pub(super) async fn standings(&self, channel: &str) -> Vec<Standing> {
         standings(&self.members, channel).await
     }
 
-    /// Waits until every node and every frontend answers and takes envelopes for the channel; says where the nodes stand.
+    /// Waits until every node and frontend accepts envelopes for the channel. Returns its status at the nodes.
     ///
     /// # Errors
     /// A node ends, or it takes too long.
@@ -153,10 +152,10 @@ impl Fleet {
         }
     }
 
-    /// Asks every process to stop, and kills those that do not; says which.
+    /// Sends SIGTERM to every process and kills those that do not exit in time. Returns the names of those killed.
     pub(super) async fn stop(mut self) -> Vec<String> {
         for member in self.members.iter().chain(&self.frontends).filter(|member| member.ended.is_none()) {
-            // It may have ended by itself since; its pid is not used again before it is waited for.
+            // It may have exited meanwhile, but its pid is not reused before it is reaped.
             let _ = kill(Pid::from_raw(member.pid.cast_signed()), Signal::SIGTERM);
         }
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -211,7 +210,7 @@ impl Member {
         let file = open().with_context(|| format!("cannot write {}", log.display()))?;
         let also_file = file.try_clone().with_context(|| format!("cannot write {}", log.display()))?;
         command.stdin(Stdio::null()).stdout(file).stderr(also_file);
-        // In a group of its own, so that Ctrl-C reaches it only through us.
+        // A separate process group, so that Ctrl-C reaches only `dev`, which then stops the process.
         command.process_group(0).kill_on_drop(true);
         let child = command.spawn().with_context(|| format!("cannot start {kind} {name}"))?;
         let pid = child.id().with_context(|| format!("{kind} {name} ended at once"))?;
@@ -252,14 +251,14 @@ impl Member {
     }
 }
 
-/// What those that live say about a channel; who does not answer within a second is left out.
+/// The channel's status at each running process that answers within a second.
 async fn standings(members: &[Member], channel: &str) -> Vec<Standing> {
     let living = members.iter().filter(|member| member.ended.is_none());
     let asked = futures::future::join_all(living.map(|member| member.standing(channel))).await;
     asked.into_iter().flatten().collect()
 }
 
-/// The leader of the one ordering group that a node here is in.
+/// The leader of the node's only ordering group.
 fn leader(report: &StatusReport) -> Option<u16> {
     let section = report.sections.get("ordering")?.clone();
     let groups: Vec<OrderingReport> = serde_json::from_value(section).ok()?;

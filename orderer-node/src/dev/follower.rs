@@ -1,7 +1,7 @@
-//! Follows the chain by Deliver, as a peer would: counts what is in it, and tells the latency recorder what arrived.
+//! Follows the chain by Deliver, reporting every envelope to the latency recorder.
 //!
-//! Whole blocks come from one node at a time; when it breaks off, the next is asked for the block that follows. A block
-//! that does not link to the one before ends it: that is for a person to see.
+//! Whole blocks come from one node at a time. When the stream breaks, it resumes at the next node. A block that does
+//! not link to its predecessor stops the follower, so that the user sees the error.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,13 +13,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, EnvelopeKey, LatencyRecorder, Seek};
 
-/// A chain being followed. Dropping it stops that.
+/// A task that follows a chain until it is dropped.
 pub(super) struct Follower {
     progress: Arc<Progress>,
     _task: AbortOnDropHandle<()>,
 }
 
-/// How far it has come.
+/// Shared between the task and its handle.
 #[derive(Default)]
 struct Progress {
     envelopes: AtomicU64,
@@ -53,7 +53,7 @@ impl Follower {
         self.progress.envelopes.load(Relaxed)
     }
 
-    /// What was wrong with the chain, if something was.
+    /// Why the chain is broken, if it is.
     pub(super) fn broken(&self) -> Option<String> {
         self.progress.broken.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -74,7 +74,7 @@ impl Following {
         }
     }
 
-    /// Follows one node until it breaks off, or until the chain is found to be broken.
+    /// Follows one node until the stream fails (`Err`) or the chain is broken (`Ok` with the reason).
     async fn follow(&mut self, endpoint: &Endpoint) -> Result<String, ClientError> {
         let connection = endpoint.connect().await?;
         let mut blocks = DeliverClient::open(&connection, &self.factory, Seek::from(self.next)).await?;

@@ -1,7 +1,7 @@
-//! Frontends as processes of their own, in front of all nodes: their addresses and configuration files.
+//! Configures the standalone frontends of a network.
 //!
-//! Each uses the certificates of one of the nodes. Nodes let in who has a certificate of an orderer organisation, and tell
-//! frontends apart by keys that they make themselves; whose certificate it is makes no difference.
+//! Each uses the certificates of one of the nodes. Which node does not matter: nodes accept any certificate of an
+//! orderer organisation, and identify frontends by keys that the frontends generate.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,6 @@ use super::network::NodePlan;
 use super::node_config::NodeAddressToml;
 use super::wan::Placement;
 
-/// One frontend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrontendPlan {
     /// `f` and its number, from 1.
@@ -25,18 +24,18 @@ pub(super) struct FrontendPlan {
     msp_id: String,
     /// The folder with `msp` and `tls` of the node whose certificates it uses.
     folder: PathBuf,
-    /// Where it is to be, for as long as the network runs.
+    /// Its emulated site for this run.
     pub(super) placement: Placement,
 }
 
 impl FrontendPlan {
-    /// The authority of its server certificate.
+    /// The CA of its server certificate.
     pub(super) fn tls_ca(&self) -> PathBuf {
         self.folder.join("tls/ca.crt")
     }
 }
 
-/// So many frontends, on the ports behind the last of the nodes.
+/// Plans `count` frontends on the ports after the highest port of the nodes.
 ///
 /// # Errors
 /// There are no ports left.
@@ -56,7 +55,7 @@ pub(super) fn plan(count: u16, nodes: &[NodePlan]) -> anyhow::Result<Vec<Fronten
     (1..=count).zip(nodes.iter().cycle()).map(frontend).collect()
 }
 
-/// The keys of the file.
+/// The content of `frontend.toml`.
 #[derive(Serialize)]
 struct FrontendToml<'a> {
     data_dir: &'a Path,

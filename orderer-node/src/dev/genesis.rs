@@ -1,6 +1,6 @@
 //! The genesis block of a channel of type BFT over a [`super::crypto_folder`].
 //!
-//! Reads the folder as configtxgen reads its MSPDir, and hands what it finds to [`fabric_channel::GenesisProfile`].
+//! It reads the folder as configtxgen reads its MSPDir, and fills in a [`fabric_channel::GenesisProfile`].
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use prost::Message as _;
 
 use super::crypto_folder::{ORDERER_DOMAIN, PEER_DOMAIN};
 
-/// What a new channel is to be like.
+/// The parameters of a new channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ChannelPlan {
     pub(super) channel: ChannelId,
@@ -25,7 +25,7 @@ pub(super) struct ChannelPlan {
     pub(super) base_port: u16,
     pub(super) message_count_max: u32,
     pub(super) batch_timeout: Duration,
-    /// How many channels of this kind; this is the first.
+    /// How many such channels to create; this is the first.
     pub(super) channels: u16,
 }
 
@@ -40,7 +40,7 @@ impl ChannelPlan {
         self.base_port + (id - 1)
     }
 
-    /// The further channels, which differ in nothing but their names.
+    /// The further channels, which differ only in their names.
     ///
     /// # Errors
     /// A name that would be too long.
@@ -80,7 +80,7 @@ impl ChannelPlan {
                 preferred_max_bytes: BLOCK_BYTES_PREFERRED,
             },
             batch_timeout: self.batch_timeout,
-            // The shorter of the two intervals cuts a block; there is to be one only.
+            // The shorter of the two intervals cuts a block, so both get the same value.
             options: BftOptions { request_batch_max_interval: self.batch_timeout, ..BftOptions::default() },
         };
         let created = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -1,10 +1,10 @@
 //! `orderer-node dev`: a whole network on loopback, with one command.
 //!
-//! It makes keys and a channel (or takes those that Fabric's tools made), starts a process for each node, shows where a
-//! Fabric client finds them, and then how they fare. With a load it drives real envelopes through them; with an end it
-//! checks that all nodes have the same chain and that no envelope was lost, and says so by its exit code.
+//! It generates keys and a channel (or takes those of Fabric's tools), starts a process for each node, and prints their
+//! addresses and status. With `--load` it sends signed envelopes. With `--for` it finally checks that all nodes have
+//! the same chain and that no envelope was lost, and reports the result in its exit code.
 //!
-//! Nothing here is part of ordering: a node does not know who started it.
+//! Nothing here is part of ordering: the nodes run as they do anywhere else.
 
 mod agreement;
 mod authority;
@@ -85,10 +85,10 @@ pub struct DevArgs {
     pub log: String,
 }
 
-/// Runs a network until it is told to stop, or for the time asked for.
+/// Runs a network until a stop signal arrives or the requested time is over.
 ///
 /// # Errors
-/// What keeps it from starting; at the end, what was not as it should be.
+/// The network cannot start, or a final check fails.
 pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     let mut stopping = StopSignals::hear(Terminal::EndWith)?;
     let data = DataFolder::open(&args.data)?;
@@ -222,7 +222,7 @@ fn describe_frontends(frontends: &[(FrontendPlan, FrontendFiles)], fleet: &Fleet
     frontends.iter().zip(fleet.frontend_pids()).map(entry).collect()
 }
 
-/// Processes of an earlier run on this folder that live: that run was killed and could not stop them.
+/// Lists processes that survive from an earlier run on this folder, which was killed before it could stop them.
 fn leftovers(description_file: &Path) -> String {
     let Ok(earlier) = NetworkFile::read(description_file) else { return String::new() };
     let nodes = earlier.nodes.iter().map(|node| (&node.name, node.pid));
@@ -238,7 +238,7 @@ fn leftovers(description_file: &Path) -> String {
     }
 }
 
-/// More would only wait for each other's processors.
+/// More would only compete for the processors.
 const FRONTENDS_MAX: i64 = 64;
 /// More than one machine can sign.
 const RATE_MAX: i64 = 1_000_000;

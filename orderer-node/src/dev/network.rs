@@ -1,8 +1,7 @@
-//! What a network consists of, read from a genesis block and a crypto folder: the nodes with their addresses and
-//! folders, and somebody who may act as a client.
+//! Derives the nodes of a network from its genesis block and crypto folder.
 //!
-//! It makes no difference who made the two, this program or Fabric's tools. Everything that does not fit together is
-//! said here, before a port is opened or a process started.
+//! It also finds a client identity. The two inputs may come from this program or from Fabric's tools. Every mismatch is
+//! reported here, before a port is opened or a process started.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +18,7 @@ use prost::Message as _;
 use super::orderer_folders::{OrdererFolders, first_certificate, folders_in};
 use super::wan::Placement;
 
-/// A channel and those who order it, all on this machine.
+/// A channel and its consenters, all on this machine.
 pub(super) struct Network {
     pub(super) config: ChannelConfig,
     /// By consenter id: the order of the replicas.
@@ -27,30 +26,29 @@ pub(super) struct Network {
     pub(super) client: ClientPlan,
 }
 
-/// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodePlan {
     /// `o` and its consenter id.
     pub(super) name: String,
     /// As the channel names it, `host:port`.
     pub(super) address: String,
-    /// The loopback address that this is.
+    /// The loopback address that `address` resolves to.
     pub(super) listen: SocketAddr,
     pub(super) msp_id: String,
-    /// With `msp` and `tls` in it.
+    /// Contains `msp` and `tls`.
     pub(super) folder: PathBuf,
-    /// Where it is to be, for as long as the network runs.
+    /// Its emulated site for this run.
     pub(super) placement: Placement,
 }
 
 impl NodePlan {
-    /// The authority of its server certificate.
+    /// The CA of its server certificate.
     pub(super) fn tls_ca(&self) -> PathBuf {
         self.folder.join("tls/ca.crt")
     }
 }
 
-/// Somebody whom the channel knows.
+/// A client identity that the channel accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClientPlan {
     pub(super) msp_dir: PathBuf,
@@ -58,10 +56,10 @@ pub(super) struct ClientPlan {
 }
 
 impl Network {
-    /// Reads both and puts them together.
+    /// Matches the consenters of the genesis block with the orderer folders in `crypto`.
     ///
     /// # Errors
-    /// A file is missing, is not what it should be, or does not fit the other; the text names it.
+    /// A file is missing, is malformed, or does not match the other input; the text names it.
     pub(super) fn read(genesis: &Path, crypto: &Path) -> anyhow::Result<Self> {
         let config = read_genesis(genesis)?;
         let folders = OrdererFolders::find(crypto)?;
@@ -127,8 +125,7 @@ fn reject_shared_ports(nodes: &[NodePlan]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A user that the channel accepts: of an organisation with peers if there is one, and not an administrator if there is
-/// another.
+/// Finds a user that the channel accepts. Prefers peer organisations, and plain users over administrators.
 fn find_client(crypto: &Path, config: &ChannelConfig) -> anyhow::Result<ClientPlan> {
     let mut users = Vec::new();
     for kind in ["peerOrganizations", "ordererOrganizations"] {

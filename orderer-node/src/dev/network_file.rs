@@ -1,4 +1,4 @@
-//! `network.json`: what runs and where, for programs that use a network without having started it.
+//! `network.json`, which describes a running network to other programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,74 +12,74 @@ use super::data_folder::write_whole;
 /// The content of `network.json`. All paths are absolute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkFile {
-    /// The channel.
+    /// The name of the first channel.
     pub channel: String,
-    /// Its genesis block.
+    /// The genesis block of the first channel.
     pub genesis: PathBuf,
-    /// All channels, that one first.
+    /// All channels, starting with `channel`.
     #[serde(default)]
     pub channels: Vec<ChannelEntry>,
     /// The folder of keys and certificates.
     pub crypto: PathBuf,
     /// The process that started the nodes.
     pub pid: u32,
-    /// What the nodes share; plain in the file of a version that knew no such settings.
+    /// The settings of the ordering group; [`GroupSettings::plain`] if an older version wrote the file without them.
     #[serde(default = "GroupSettings::plain")]
     pub ordering: GroupSettings,
-    /// By consenter id.
+    /// The nodes, sorted by consenter id.
     pub nodes: Vec<NodeEntry>,
-    /// Frontends that are processes of their own, in front of all nodes.
+    /// The standalone frontends, each connected to all nodes.
     #[serde(default)]
     pub frontends: Vec<FrontendEntry>,
-    /// Somebody who may act as a client.
+    /// A client identity that the channel accepts.
     pub client: ClientEntry,
 }
 
-/// One channel.
+/// A channel that all nodes order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelEntry {
-    /// Its name.
+    /// The channel id.
     pub name: String,
-    /// Its genesis block.
+    /// The file of its genesis block.
     pub genesis: PathBuf,
 }
 
-/// A frontend that is a process of its own.
+/// A standalone frontend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendEntry {
     /// `f` and its number, from 1.
     pub name: String,
     /// Where it serves Broadcast and Deliver over TLS, `host:port`.
     pub address: String,
-    /// Its process.
+    /// Its process id.
     pub pid: u32,
-    /// HTTP with `/status`.
+    /// The Unix socket that serves `/status` over HTTP.
     pub status_socket: PathBuf,
-    /// The authority of its server certificate, PEM.
+    /// The CA of its server certificate, a PEM file.
     pub tls_ca: PathBuf,
     /// Its configuration file.
     pub config: PathBuf,
-    /// What it says.
+    /// Its log file.
     pub log: PathBuf,
-    /// Where it is, if links are delayed.
+    /// Its emulated site, with `--wan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
 
-/// One node.
+/// An ordering node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEntry {
     /// `o` and its consenter id.
     pub name: String,
     /// Where it serves Broadcast and Deliver over TLS, `host:port`.
     pub address: String,
-    /// Its process.
+    /// Its process id.
     pub pid: u32,
-    /// HTTP with `/status`.
+    /// The Unix socket that serves `/status` over HTTP.
     pub status_socket: PathBuf,
-    /// Broadcast and Deliver in the clear.
+    /// The Unix socket that serves Broadcast and Deliver without TLS.
     pub broadcast_socket: PathBuf,
-    /// The authority of its server certificate, PEM.
+    /// The CA of its server certificate, a PEM file.
     pub tls_ca: PathBuf,
     /// Its MSP folder.
     pub msp_dir: PathBuf,
@@ -87,16 +87,16 @@ pub struct NodeEntry {
     pub msp_id: String,
     /// Its configuration file.
     pub config: PathBuf,
-    /// What it says.
+    /// Its log file.
     pub log: PathBuf,
-    /// Its journal and ledgers.
+    /// The folder of its journal and ledgers.
     pub data_dir: PathBuf,
-    /// Where it is, if links are delayed.
+    /// Its emulated site, with `--wan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
 
-/// A client.
+/// A client identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientEntry {
     /// Its MSP folder.
@@ -109,7 +109,7 @@ impl NetworkFile {
     /// Reads the file.
     ///
     /// # Errors
-    /// It cannot be read, or is something else.
+    /// It cannot be read or does not parse.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("{} does not describe a network", path.display()))

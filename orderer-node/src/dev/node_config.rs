@@ -13,7 +13,7 @@ use super::plan::VerificationOption;
 use super::wan::Placement;
 use crate::config::Config;
 
-/// The keys of the file.
+/// The content of `node.toml`.
 #[derive(Serialize)]
 struct NodeToml<'a> {
     listen_address: SocketAddr,
@@ -55,7 +55,7 @@ struct SocketsToml<'a> {
     status: &'a Path,
 }
 
-/// Where a node is dialled, if not where the channel says.
+/// The address to dial for a node instead of the one in the channel configuration.
 #[derive(Serialize)]
 pub(super) struct NodeAddressToml<'a> {
     name: &'a str,
@@ -63,7 +63,7 @@ pub(super) struct NodeAddressToml<'a> {
 }
 
 impl<'a> NodeAddressToml<'a> {
-    /// All of them, as one process sees them.
+    /// All overrides of one process.
     pub(super) fn of(placement: &'a Placement) -> Vec<Self> {
         placement.addresses.iter().map(|(name, address)| Self { name, address }).collect()
     }

@@ -1,8 +1,8 @@
-//! Which orderer folder below `ordererOrganizations/` belongs to which consenter of a channel.
+//! Matches the folders below `ordererOrganizations/` with the consenters of a channel.
 //!
-//! A consenter is known by the certificate that the channel configuration names: its identity on type BFT, its server
-//! TLS certificate on type etcdraft. Folder names mean nothing. What matches is then read as the node itself will read
-//! it, so that a wrong certificate or key is named before anything starts.
+//! The certificate in the channel configuration identifies a consenter: its identity on type BFT, its server TLS
+//! certificate on type etcdraft. Folder names are ignored. A matching folder is then loaded as the node will load it,
+//! so that a wrong certificate or key is reported before anything starts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub(super) struct OrdererFolders {
     found: Vec<OrdererFolder>,
 }
 
-/// One of them: as much of it as could be read.
+/// One orderer folder, with the results of reading its certificates.
 struct OrdererFolder {
     path: PathBuf,
     identity: anyhow::Result<Certificate>,
@@ -136,7 +136,7 @@ impl Mark {
     }
 }
 
-/// The folders in a folder, by name.
+/// The subfolders of a folder, sorted by name.
 ///
 /// # Errors
 /// It cannot be read.
@@ -155,7 +155,7 @@ pub(super) fn folders_in(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// The first file of a folder, by name, as a certificate.
 ///
 /// # Errors
-/// There is none, or it is none.
+/// The folder is empty, or the file is no certificate.
 pub(super) fn first_certificate(folder: &Path) -> anyhow::Result<Certificate> {
     let unreadable = || format!("cannot read {}", folder.display());
     let entries = fs::read_dir(folder).with_context(unreadable)?;

@@ -1,6 +1,6 @@
-//! What is asked for on the command line about what the nodes of a network share.
+//! The command-line options for the settings of the ordering group.
 //!
-//! Every option may be left away. At the first start that means its default; later it means what the network was made with.
+//! An omitted option means its default at the first start, and the network's original value later.
 
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
@@ -42,7 +42,7 @@ pub enum FaultModelOption {
 }
 
 impl OrderingOptions {
-    /// The settings that the nodes get: those asked for, or those of an earlier start of the same network.
+    /// The settings for the nodes: those requested, or those of an earlier start of the same network.
     ///
     /// # Errors
     /// They contradict themselves, do not fit the consenters of the channel, or are not those of an earlier start.

@@ -1,7 +1,6 @@
-//! What is asked for on the command line about a new channel, and what it means.
+//! The command-line options for a new channel.
 //!
-//! Every option may be left away. At the first start that means its default; later it means what the genesis block
-//! says.
+//! An omitted option means its default at the first start, and the value in the genesis block later.
 
 use std::time::Duration;
 
@@ -70,10 +69,10 @@ impl ChannelOptions {
         Ok(plan)
     }
 
-    /// Does what is asked for agree with the channel that there is, the first of so many?
+    /// Checks the options against the existing channel, which is the first of `channels`.
     ///
     /// # Errors
-    /// The first option that does not.
+    /// Names the first option that differs.
     pub(super) fn check_against(&self, config: &ChannelConfig, channels: usize) -> anyhow::Result<()> {
         let consenters = config.consenters();
         let base_port = consenters.first().map_or(0, |first| first.port);
@@ -105,7 +104,7 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     go_duration::parse_positive(text).map_err(|error| error.to_string())
 }
 
-/// More would only wait for each other's processors.
+/// More would only compete for the processors.
 const NODES_MAX: u16 = 31;
 /// Each of them has its own ledger at every node.
 const CHANNELS_MAX: u16 = 1000;

@@ -1,4 +1,4 @@
-//! What happens while a network runs: it opens, it is shown, it is loaded, and at the end it is judged.
+//! The course of a `dev` run, from the opening of the channels to the final checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use super::network_file::NetworkFile;
 use super::plan::VerificationOption;
 use crate::client::{Endpoint, EnvelopeFactory, Latencies, LatencyRecorder, LoadCounts, LoadPlan, OpenLoop};
 
-/// What is to happen, and with whom.
+/// One run on a started network.
 pub(super) struct Scenario<'a> {
     description: &'a NetworkFile,
     config: &'a ChannelConfig,
     /// The nodes by name.
     endpoints: Vec<(String, Endpoint)>,
-    /// Where a load is sent: the frontends of their own if there are any, otherwise the nodes.
+    /// Where load is sent: the standalone frontends if there are any, otherwise the nodes.
     doors: Vec<Endpoint>,
     factory: EnvelopeFactory,
     verification: VerificationOption,
@@ -33,7 +33,7 @@ pub(super) struct Scenario<'a> {
     duration: Option<Duration>,
 }
 
-/// What runs beside the nodes.
+/// The client tasks that run beside the nodes.
 struct Underway {
     recorder: Arc<LatencyRecorder>,
     follower: Follower,
@@ -66,11 +66,11 @@ impl<'a> Scenario<'a> {
         })
     }
 
-    /// Runs until the time is over, and judges; without an end, for ever. What goes wrong and does not end it is added
-    /// to `failures`.
+    /// Runs until the time is over, then checks the outcome; without a duration it runs forever. Failures that do not
+    /// end the run are added to `failures`.
     ///
     /// # Errors
-    /// The nodes do not open, or all end, or cannot be judged.
+    /// The nodes do not open, all exit, or their chains cannot be checked.
     pub(super) async fn play(
         &self,
         fleet: &mut Fleet,
@@ -118,7 +118,7 @@ impl<'a> Scenario<'a> {
         Underway { recorder, follower, load }
     }
 
-    /// Shows how the nodes fare, until the time is over.
+    /// Prints the status every second until the time is over.
     async fn watch(
         &self,
         underway: &Underway,
@@ -160,12 +160,12 @@ impl<'a> Scenario<'a> {
         line
     }
 
-    /// How many envelopes the load was to have sent in the end.
+    /// How many envelopes should have fallen due by the end.
     fn expected_due(&self) -> u64 {
         u64::from(self.rate_per_s.unwrap_or(0)) * self.duration.unwrap_or_default().as_secs()
     }
 
-    /// Whom most of those who answer take for the leader.
+    /// The leader that most of the answering nodes report.
     fn leader(&self, standings: &[Standing]) -> String {
         let votes = |leader: u16| standings.iter().filter(|standing| standing.leader == Some(leader)).count();
         let leader = standings.iter().filter_map(|standing| standing.leader).max_by_key(|leader| votes(*leader));
@@ -173,7 +173,7 @@ impl<'a> Scenario<'a> {
         node.map_or("unknown", |(name, _)| name).to_owned()
     }
 
-    /// Waits until nothing is on its way any more and all living nodes have the same height.
+    /// Waits until nothing is in flight and all running nodes have the same height.
     async fn wait_for_quiet(&self, recorder: &LatencyRecorder, fleet: &Fleet) -> anyhow::Result<u64> {
         let quiet = (self.config.batch_timeout() * 2).max(QUIET_MIN);
         let deadline = Instant::now() + QUIET_TIMEOUT;
@@ -201,7 +201,7 @@ impl<'a> Scenario<'a> {
         }
     }
 
-    /// Of the nodes that live.
+    /// Compares the chains of the running nodes.
     async fn check_agreement(&self, fleet: &Fleet, stretch: Stretch) -> anyhow::Result<Agreement> {
         let standings = fleet.standings(&self.description.channel).await;
         let lives = |name: &str| standings.iter().any(|standing| standing.name == name);
@@ -209,7 +209,7 @@ impl<'a> Scenario<'a> {
         agreement::check(&nodes, &self.factory, self.config, stretch).await
     }
 
-    /// What a Fabric client needs to know.
+    /// Prints what a Fabric client needs to connect.
     fn introduce(&self, display: &mut Display, height: u64) {
         let network = self.description;
         let batch = self.config.batch_size();
@@ -260,7 +260,7 @@ fn note_ended(fleet: &mut Fleet, display: &mut Display, failures: &mut Vec<Strin
     }
 }
 
-/// What `dev` writes into the configuration of its nodes, in the words of [`crate::config`].
+/// Describes the configuration of the nodes, in the terms of [`crate::config`].
 fn conditions(verification: VerificationOption, settings: &GroupSettings) -> String {
     let verification = match verification {
         VerificationOption::Full => "verification full: client signatures by the frontend and by every node",
@@ -277,7 +277,7 @@ fn describe_load(counts: &LoadCounts, conditions: &str) -> String {
     )
 }
 
-/// What a load may not end with. That the machine could not keep up is no fault.
+/// Lists lost, unanswered, repeated and refused envelopes. Skipped ones are no failure: the machine was too slow.
 fn judge_load(counts: &LoadCounts, recorder: &LatencyRecorder) -> Vec<String> {
     let unaccounted = recorder.unaccounted();
     let trouble = counts.trouble.as_deref().unwrap_or("no reason given");
@@ -311,7 +311,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
 const QUIET_MIN: Duration = Duration::from_secs(1);
 const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUIET_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many times longer to wait while something is still on its way.
+/// Multiplies the quiet period while envelopes are still in flight.
 const OUTSTANDING_PATIENCE: u32 = 5;
 
 #[cfg(test)]

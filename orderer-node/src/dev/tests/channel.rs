@@ -1,4 +1,4 @@
-//! A channel of our own: what it is, and that a folder keeps it.
+//! Tests of the channel that `dev` generates in its data folder.
 
 use std::fs;
 use std::net::TcpListener;
@@ -90,7 +90,7 @@ fn a_restart_uses_what_is_there() {
     let (_second, again) = made(dir.path(), &ChannelOptions { nodes: Some(4), ..options() });
     assert_eq!(again, material);
     assert_eq!(fs::read(&material.genesis).unwrap(), genesis);
-    // Keys of which no channel was made yet, because making was interrupted.
+    // Keys without a genesis block, as an interrupted first start leaves them.
     drop(_second);
     fs::remove_file(&material.genesis).unwrap();
     let (_third, _) = made(dir.path(), &options());

@@ -1,4 +1,4 @@
-//! What goes beyond one channel and its nodes: further channels, frontends of their own, who checks signatures.
+//! Tests of the options `--channels`, `--frontends` and `--verification`.
 
 use std::fs;
 use std::net::TcpListener;

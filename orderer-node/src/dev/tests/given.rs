@@ -1,4 +1,4 @@
-//! Networks of keys and genesis blocks that Fabric's tools made, and what can be wrong with them.
+//! Tests with valid and faulty material from Fabric's tools.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ fn signcert(crypto: &Path, node: usize) -> PathBuf {
     orderer(crypto, node).join(format!("msp/signcerts/o{node}.orderer.example.com-cert.pem"))
 }
 
-/// A copy of the keys, to be spoiled.
+/// A copy of the keys, for the test to corrupt.
 fn keys() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let crypto = dir.path().join("crypto");

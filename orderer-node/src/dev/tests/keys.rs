@@ -1,4 +1,4 @@
-//! The keys that are made, against what cryptogen makes.
+//! Compares the generated keys with cryptogen's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -26,7 +26,7 @@ fn made(nodes: u16) -> (tempfile::TempDir, PathBuf) {
     (dir, root)
 }
 
-/// All files below a folder, and its empty folders with a `/` behind.
+/// All files below a folder, and its empty folders with a trailing `/`.
 fn tree(folder: &Path, prefix: &str, into: &mut BTreeSet<String>) {
     let entries: Vec<_> = fs::read_dir(folder).unwrap().map(Result::unwrap).collect();
     if entries.is_empty() {
@@ -42,7 +42,7 @@ fn tree(folder: &Path, prefix: &str, into: &mut BTreeSet<String>) {
     }
 }
 
-/// What cryptogen writes into an MSP folder; with an owner, also who it is.
+/// What cryptogen writes into an MSP folder; with an owner, also its certificate and key.
 fn cryptogens_msp(folder: &str, domain: &str, owner: Option<&str>) -> Vec<String> {
     let mut files = vec![
         format!("{folder}/admincerts/"),
@@ -203,7 +203,7 @@ fn every_identity_loads_as_a_local_msp() {
     LocalMsp::load(&root.join(format!("{PEERS}/peers/peer0.org1.example.com/msp")), PEER_MSP_ID).unwrap_err();
 }
 
-/// Shakes hands with the node of a folder at one of its names.
+/// Performs a TLS handshake with the node of a folder at one of its names.
 async fn shake_hands(root: &Path, name: &str, trust: &str) -> bool {
     let folder = root.join(format!("{ORDERERS}/orderers/o1.orderer.example.com/tls"));
     let identity = TlsIdentity::load(&folder.join("server.crt"), &folder.join("server.key")).unwrap();

@@ -1,4 +1,4 @@
-//! The load clients against Fabric's interface as this project serves it.
+//! Tests of the load client against this project's Broadcast and Deliver.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -104,7 +104,7 @@ async fn who_cannot_be_reached_is_named() {
     assert!(missing.to_string().contains("/nonexistent/ca.crt"), "{missing}");
 }
 
-/// Drives 300 envelopes a second through a service that turns some away, until all are accounted for.
+/// Drives 300 envelopes a second through a service that refuses some, until all are accounted for.
 #[tokio::test]
 async fn a_load_is_delivered_once_each_and_measured() {
     let served = Served::start();

@@ -23,7 +23,7 @@ fn options() -> ChannelOptions {
     ChannelOptions::default()
 }
 
-/// The whole chain of reasons.
+/// The error with all its causes.
 fn reason<T>(result: anyhow::Result<T>) -> String {
     match result {
         Ok(_) => panic!("it should have been refused"),
@@ -31,7 +31,7 @@ fn reason<T>(result: anyhow::Result<T>) -> String {
     }
 }
 
-/// A copy of a folder, to be spoiled.
+/// A copy of a folder, for the test to corrupt.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {

@@ -1,4 +1,4 @@
-//! What the nodes of a network are told to share.
+//! Tests of the options for the ordering group.
 
 use clap::Parser as _;
 use frontend_shim::process::config::Settings;

@@ -1,5 +1,6 @@
-//! An ordering service of one process: Fabric's interface over a ledger, and an order made on the spot. Real blocks can
-//! be put into it as well.
+//! An in-process ordering service without consensus: Broadcast and Deliver over a ledger.
+//!
+//! The ledger can also be filled with real blocks.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::fabric;
 use crate::client::{Endpoint, EnvelopeFactory, EnvelopeKey};
 
-/// It, until it is dropped.
+/// The service; it runs until it is dropped.
 pub(super) struct Served {
     pub(super) ledger: Arc<Ledger>,
     pub(super) config: ChannelConfig,
@@ -40,7 +41,7 @@ pub(super) struct Sequencer {
     ledger: Arc<Ledger>,
     /// What is in the ledger; an envelope that comes again is not ordered again.
     ordered: Mutex<HashSet<EnvelopeKey>>,
-    /// So many envelopes are turned away first.
+    /// How many envelopes to refuse first.
     pub(super) overloaded: AtomicUsize,
 }
 

@@ -1,5 +1,4 @@
-//! Waiting for a moment more precisely than the runtime's timers, which know whole milliseconds only: a thread that sleeps
-//! until the next moment anybody waits for.
+//! A timer thread that is more precise than the runtime's timers, which have a resolution of one millisecond.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -23,7 +22,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     waiting: BinaryHeap<Reverse<Waiting>>,
-    /// Counts them, so that equal moments come in turn.
+    /// A sequence number that keeps equal deadlines in order.
     number: u64,
     is_over: bool,
 }
@@ -39,7 +38,7 @@ impl Alarm {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system gives none.
+    /// The thread cannot be spawned.
     pub(super) fn start() -> anyhow::Result<Self> {
         let shared = Arc::<Shared>::default();
         let ringing = Arc::clone(&shared);
@@ -48,14 +47,13 @@ impl Alarm {
         Ok(Self(shared))
     }
 
-    /// Waits until then.
     pub(super) async fn wait(&self, at: Instant) {
         if at <= Instant::now() {
             return;
         }
         let (waker, rings) = oneshot::channel();
         self.set(at, waker);
-        // The thread lives as long as we do, and rings for everybody.
+        // The thread lives as long as `self` and wakes every waiter.
         let _ = rings.await;
     }
 
@@ -96,7 +94,7 @@ impl Shared {
                 }
                 Some(_) => {
                     if let Some(Reverse(due)) = state.waiting.pop() {
-                        // Nobody waits any more if the connection has ended.
+                        // The waiter is gone if its connection has ended.
                         let _ = due.waker.send(());
                     }
                     state

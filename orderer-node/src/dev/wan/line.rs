@@ -1,4 +1,4 @@
-//! The way from one process to another: when what leaves now arrives. All connections between the two share it.
+//! The delay model of one direction between two processes, shared by all their connections.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,12 +16,12 @@ pub(super) struct Line {
 #[derive(Debug)]
 struct State {
     noise: Noise,
-    /// When the last byte so far has left.
+    /// When the last byte queued so far will have been sent.
     free_at: Option<Instant>,
 }
 
 impl Line {
-    /// A line with this delay; without a deviation it is always the same. `seed` makes its jitter repeatable.
+    /// The delay is constant if it has no deviation. `seed` makes the jitter repeatable.
     pub(super) fn new(delay: OneWay, bytes_per_s: Option<f64>, seed: u64) -> Self {
         Self { delay, bytes_per_s, state: Mutex::new(State { noise: Noise::new(seed), free_at: None }) }
     }
@@ -31,8 +31,8 @@ impl Line {
         self.delay.mean
     }
 
-    /// When so many bytes arrive that are given to the line now: after what was given before has left, and they themselves
-    /// have, and the delay. A delay below zero is none.
+    /// The arrival time of `bytes` that are queued now: queueing, then transmission, then the delay. A negative delay
+    /// counts as zero.
     pub(super) fn arrival(&self, now: Instant, bytes: usize) -> Instant {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let begin = state.free_at.map_or(now, |free_at| free_at.max(now));
@@ -44,14 +44,14 @@ impl Line {
         left + Duration::from_secs_f64(delay)
     }
 
-    /// How many bytes one connection may have on the line before its sender has to wait: twice what the line itself holds.
+    /// How many bytes one connection may have in flight: twice the bandwidth-delay product, within bounds.
     pub(super) fn room(&self) -> usize {
         let held = self.bytes_per_s.map_or(0.0, |rate| rate * self.delay.mean.as_secs_f64() * 2.0);
         (held as usize).clamp(ROOM_MIN, ROOM_MAX)
     }
 }
 
-/// Numbers that look random and are the same for the same seed: `SplitMix64`.
+/// A seeded pseudo-random generator, `SplitMix64`.
 #[derive(Debug)]
 struct Noise(u64);
 
@@ -60,7 +60,7 @@ impl Noise {
         Self(seed)
     }
 
-    /// Above 0, at most 1.
+    /// Uniform in (0, 1].
     fn unit(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -70,7 +70,7 @@ impl Noise {
         ((mixed >> 11) + 1) as f64 / (1_u64 << 53) as f64
     }
 
-    /// Normal with mean 0 and deviation 1, by the method of Box and Muller.
+    /// Standard normal, by the Box-Muller transform.
     fn normal(&mut self) -> f64 {
         let (radius, angle) = ((-2.0 * self.unit().ln()).sqrt(), std::f64::consts::TAU * self.unit());
         radius * angle.cos()

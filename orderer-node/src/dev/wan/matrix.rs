@@ -1,14 +1,14 @@
-//! How far sites are from each other: round-trip times, built in or from a CSV file.
+//! Round-trip times between sites, built in or from a CSV file.
 //!
 //! ```text
 //! site,Ireland,Oregon,Sydney       the names of the sites
-//! Ireland,,171/11,340              a line for each: milliseconds to each of them and back,
-//! Oregon,171/14,,205/7             with the standard deviation behind a stroke where there is one
-//! Sydney,336,,                     what is left away is as in the other direction
+//! Ireland,,171/11,340              one line per site: the round trips in milliseconds,
+//! Oregon,171/14,,205/7             optionally with the standard deviation after a slash
+//! Sydney,336,,                     an empty cell takes the value of the other direction
 //! ```
 //!
-//! Empty lines and lines that begin with `#` are left out. The two directions may differ, as they do where each was
-//! measured from its own end. Within a site nothing takes any time.
+//! Empty lines and lines that begin with `#` are skipped. The two directions may differ, as when each was measured from
+//! its own end. The delay within a site is zero.
 
 use std::fs;
 use std::path::Path;
@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-/// So many times the longest way is what a decision takes at most, whoever leads: a message to the farthest node and two
-/// rounds of votes are three, and one more is for what a body takes to come.
+/// Bounds a decision in multiples of the longest one-way delay, for any leader: the proposal and two rounds of votes
+/// take three, and the request body takes one more.
 pub const WAYS_PER_DECISION: u32 = 4;
 
 /// Round-trip times between named sites.
@@ -32,31 +32,31 @@ pub struct Matrix {
 /// A measured round trip, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct RoundTrip {
-    /// The mean.
+    /// The mean round-trip time.
     pub mean_ms: f64,
-    /// The standard deviation.
+    /// The standard deviation of the round-trip time.
     pub deviation_ms: f64,
 }
 
-/// How long a byte is on its way between two sites.
+/// The one-way delay between two sites.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OneWay {
-    /// The mean.
+    /// The mean delay.
     pub mean: Duration,
-    /// The standard deviation.
+    /// The standard deviation of the delay.
     pub deviation: Duration,
 }
 
-/// What is wrong with the text of a matrix.
+/// Why the text of a matrix does not parse.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MatrixError {
-    /// There is nothing.
+    /// The text has no header line.
     #[error("no line with the names of the sites")]
     Empty,
-    /// A line that is not as it should be.
+    /// A line is malformed.
     #[error("line {line}: {what}")]
     Line {
-        /// From 1.
+        /// The line number, from 1.
         line: usize,
         /// What is wrong with it.
         what: String,
@@ -64,9 +64,9 @@ pub enum MatrixError {
     /// Two sites without a time between them.
     #[error("no round trip between {from} and {to}")]
     Missing {
-        /// One.
+        /// The site of the row.
         from: String,
-        /// The other.
+        /// The site of the column.
         to: String,
     },
 }
@@ -80,7 +80,7 @@ impl Matrix {
         Self { sites, rows: TABLE_5_7.iter().map(|row| row.iter().copied().map(cell).collect()).collect() }
     }
 
-    /// The matrix of a built-in name, as `table-5.7`, or that of a CSV file.
+    /// The built-in matrix of this name, such as `table-5.7`, or else the CSV file at this path.
     ///
     /// # Errors
     /// The file cannot be read, or [`MatrixError`].
@@ -98,7 +98,7 @@ impl Matrix {
         &self.sites
     }
 
-    /// The place of a site, however its name is capitalised.
+    /// The index of a site, ignoring ASCII case.
     #[must_use]
     pub fn place(&self, name: &str) -> Option<usize> {
         self.sites.iter().position(|site| site.eq_ignore_ascii_case(name.trim()))
@@ -107,17 +107,17 @@ impl Matrix {
     /// The round trip that was measured at the first of two sites.
     ///
     /// # Panics
-    /// There are not so many sites.
+    /// An index is out of range.
     #[must_use]
     pub fn round_trip(&self, from: usize, to: usize) -> RoundTrip {
         self.rows[from][to]
     }
 
-    /// How long a byte takes between two sites, the same in both directions: half of the mean of the two round trips. Both
-    /// halves of a trip vary alike, so that one of them has the deviation of the whole over the root of two.
+    /// The one-way delay between two sites, equal in both directions: half the mean of the two round trips. Both halves
+    /// of a trip vary alike, so each has the round trip's deviation divided by the square root of two.
     ///
     /// # Panics
-    /// There are not so many sites.
+    /// An index is out of range.
     #[must_use]
     pub fn one_way(&self, from: usize, to: usize) -> OneWay {
         let (there, back) = (self.rows[from][to], self.rows[to][from]);
@@ -130,10 +130,10 @@ impl Matrix {
 }
 
 impl Matrix {
-    /// What nodes at these sites should be told that a decision takes (`decision_time_ms`): see [`WAYS_PER_DECISION`].
+    /// The `decision_time_ms` for nodes at these sites; see [`WAYS_PER_DECISION`].
     ///
     /// # Panics
-    /// There are not so many sites.
+    /// An index is out of range.
     #[must_use]
     pub fn decision_time(&self, sites: &[usize]) -> Duration {
         let ways = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to).mean));
@@ -219,7 +219,7 @@ const TABLE_5_7: [[(f64, f64); 5]; 5] = [
 ];
 /// More would be more links than one process can hold.
 const SITES_MAX: usize = 128;
-/// Nobody is farther away on this planet.
+/// Longer than any round trip on Earth.
 const ROUND_TRIP_MS_MAX: f64 = 10_000.0;
 
 #[cfg(test)]

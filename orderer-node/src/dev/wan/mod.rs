@@ -1,7 +1,7 @@
-//! `dev --wan`: nodes and frontends as if they stood at sites far from each other. No emulator of the system's is needed:
-//! each process is told to dial a [`relay`] in the place of every node that is elsewhere.
+//! `dev --wan`: emulates wide-area delays between nodes and frontends.
 //!
-//! A client is where its frontend is: what it says to that is not delayed.
+//! It needs no network emulator of the operating system: each process dials a [`relay`] instead of every node at
+//! another site. A client is at the site of its frontend, so its traffic is not delayed.
 
 mod alarm;
 mod line;
@@ -54,18 +54,18 @@ pub enum JitterOption {
     Table,
 }
 
-/// Where one process is, and how it reaches the nodes.
+/// The emulated site of one process, with the addresses by which it reaches the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Placement {
     /// The name of its site.
     pub(super) site: Option<String>,
-    /// What to dial in the place of a node's `host:port`.
+    /// The relay to dial instead of a node's `host:port`.
     pub(super) addresses: BTreeMap<String, String>,
-    /// What a decision may take between nodes so far apart, in milliseconds.
+    /// The time a decision may take at these distances.
     pub(super) decision_time_ms: Option<u64>,
 }
 
-/// The emulated links. They are gone when this is dropped.
+/// The emulated links. Dropping this closes them.
 #[derive(Debug, Default)]
 pub(super) struct Wan {
     description: Option<String>,
@@ -80,7 +80,7 @@ struct Placed<'a> {
 }
 
 impl WanOptions {
-    /// Says where each process is, and starts the links between them.
+    /// Assigns a site to each process, and starts the relays between them.
     ///
     /// # Errors
     /// There is no such matrix or site, or no port is left.
@@ -115,7 +115,7 @@ impl WanOptions {
         Ok(Wan { description: Some(description), _relays: relays })
     }
 
-    /// A relay for each process and each node that it does not reach at once.
+    /// Starts a relay from each process to each node that it reaches with a delay or a bandwidth limit.
     async fn link(
         &self,
         matrix: &Matrix,
@@ -134,7 +134,7 @@ impl WanOptions {
                 if delay == OneWay::default() && bytes_per_s.is_none() {
                     continue;
                 }
-                // What a node says on a connection that it was dialled for takes the same line as what it says on its own.
+                // A node's replies on an accepted connection share one line with the connections that it dials.
                 let mut line = |from: usize, to: usize| {
                     let seed = (from as u64) << 32 | to as u64;
                     Arc::clone(lines.entry((from, to)).or_insert_with(|| Arc::new(Line::new(delay, bytes_per_s, seed))))
@@ -158,13 +158,13 @@ impl WanOptions {
 }
 
 impl Wan {
-    /// Who is where, for people; none if nobody is anywhere.
+    /// A line for the console that lists the sites; `None` without `--wan`.
     pub(super) fn description(&self) -> Option<&str> {
         self.description.as_deref()
     }
 }
 
-/// The places of so many processes in the matrix: as named, or one after the other from `first`.
+/// The matrix indices of `count` processes: those of the named sites, or consecutive ones from `first`.
 fn places(matrix: &Matrix, option: &str, named: &[String], first: usize, count: usize) -> anyhow::Result<Vec<usize>> {
     if named.is_empty() {
         return Ok((first..first + count).map(|at| at % matrix.sites().len()).collect());

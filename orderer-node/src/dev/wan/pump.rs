@@ -1,5 +1,6 @@
-//! One direction of one connection: what is read at one end is written at the other when the line says so, in order. An end
-//! is passed on as an end, a break as a break.
+//! Forwards one direction of a connection with the delays of its line.
+//!
+//! The order of the bytes is kept. An end of stream is forwarded as an end of stream, an error as a reset.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,14 +13,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::alarm::Alarm;
 use super::line::Line;
 
-/// The connection is broken, and both ends are to see that.
+/// The connection is broken, and both ends must be reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Broken;
 
-/// What is on the line.
+/// An item in flight.
 #[derive(Debug)]
 enum Cargo {
-    /// They give their room back when they are dropped.
+    /// Dropping the permit frees their share of the line's buffer.
     Bytes {
         bytes: Bytes,
         _room: OwnedSemaphorePermit,
@@ -28,11 +29,11 @@ enum Cargo {
     Break,
 }
 
-/// Carries until the end has been passed on. Nothing arrives before `not_before`. `back` is the line by which the near end
-/// hears that the far one is gone.
+/// Forwards until the end of the stream has been passed on. Nothing arrives before `not_before`. `back` is the line
+/// that delays the news of a failure at the far end.
 ///
 /// # Errors
-/// Either end is broken, and the other would have heard of it by now.
+/// Either end has failed, and the delay to the other end has passed.
 pub(super) async fn carry(
     near: impl AsyncRead + Unpin,
     far: impl AsyncWrite + Unpin,
@@ -57,7 +58,7 @@ async fn take(
     loop {
         let read = tokio::select! {
             read = near.read(&mut buffer) => read,
-            // Nobody takes it any more.
+            // The writing half has ended.
             () = sender.closed() => return,
         };
         let bytes = read.as_ref().copied().unwrap_or(0);

@@ -1,7 +1,7 @@
-//! A listener in the place of a process: who dials it reaches that process, as from the other side of the world.
+//! A TCP proxy that delays all connections to one process.
 //!
-//! TLS goes through from end to end: bytes are forwarded and not looked at. What cannot be delayed from here, the system's
-//! own handshake, is made up for: the first bytes of a connection arrive when they would if it had taken a round trip.
+//! It forwards bytes without parsing them, so TLS works end to end. The kernel's TCP handshake cannot be delayed from
+//! here; instead, the first bytes of a connection arrive as if the handshake had taken a round trip.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::alarm::Alarm;
 use super::line::Line;
 use super::pump::{Broken, carry};
 
-/// The two directions between who dials and who is dialled.
+/// The two directions between the dialling process and the target.
 #[derive(Clone, Debug)]
 pub(super) struct Way {
     pub(super) there: Arc<Line>,
     pub(super) back: Arc<Line>,
 }
 
-/// One such listener, and the connections through it. They end when it is dropped.
+/// A listener and the connections through it. Dropping it closes them.
 #[derive(Debug)]
 pub(super) struct Relay {
     address: SocketAddr,
@@ -34,7 +34,7 @@ impl Relay {
     /// Listens on a port of loopback that the system chooses.
     ///
     /// # Errors
-    /// There is none.
+    /// No port can be bound.
     pub(super) async fn start(target: SocketAddr, way: Way, alarm: Arc<Alarm>) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.context("cannot listen for an emulated link")?;
@@ -43,7 +43,7 @@ impl Relay {
         Ok(Self { address, _task: task })
     }
 
-    /// Where it is dialled.
+    /// The address to dial instead of the target.
     pub(super) const fn address(&self) -> SocketAddr {
         self.address
     }
@@ -57,7 +57,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, way: Way, alarm: Arc<
         let near = tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((near, _)) => near,
-                // Too few file descriptors, for example: others will end.
+                // For example, file descriptors ran out; other connections will free some.
                 Err(_) => {
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
@@ -82,7 +82,7 @@ async fn connect(mut near: TcpStream, target: SocketAddr, way: &Way, alarm: &Ala
         break_off(&near);
         return;
     };
-    // Where it fails the connection is slower, and nothing else.
+    // A failure only makes the connection slower.
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let outcome: Result<_, Broken> = {
         let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
@@ -98,13 +98,13 @@ async fn connect(mut near: TcpStream, target: SocketAddr, way: &Way, alarm: &Ala
     }
 }
 
-/// Whoever is at the other end sees a reset instead of an end.
+/// Makes the other end see a reset instead of an end of stream.
 fn break_off(stream: &TcpStream) {
-    // Otherwise it sees an end, which is as good for nodes and frontends.
+    // On failure it sees an end of stream, which nodes and frontends handle the same way.
     let _ = stream.set_zero_linger();
 }
 
-/// Two processes have a few between them.
+/// Two processes need only a few.
 const CONNECTIONS_MAX: usize = 256;
 const ACCEPT_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
@@ -134,7 +134,7 @@ mod tests {
         (relay, client, server)
     }
 
-    /// The machine may be busy, which makes most of them late and none early: one of ten is not.
+    /// A busy machine makes trips late but never early, so the test checks the fastest tenth.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_round_trip_takes_twice_the_delay_within_a_millisecond() {
         let delay = Duration::from_micros(7_300);
