@@ -20,7 +20,7 @@ use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
 use crate::network::{alone, temporary_folder};
 use crate::process::{Process, tail};
-use crate::site::{Door, NodeId, PATIENCE, POLL, Site};
+use crate::site::{NodeAccess, NodeId, PATIENCE, POLL, Site};
 
 /// Such a network. What its clients see of it is its [`Site`].
 #[derive(Debug)]
@@ -137,11 +137,11 @@ async fn wait_for_file(process: &mut Process, path: &Path) -> anyhow::Result<Net
 /// # Errors
 /// A file that is named cannot be read.
 pub(crate) fn site(file: &NetworkFile) -> anyhow::Result<Site> {
-    let door = |(node, id)| {
+    let access = |(node, id)| {
         let orderer_node::dev::NodeEntry { address, status_socket, broadcast_socket, tls_ca, .. } = Clone::clone(node);
-        (id, Door { address, authority: tls_ca, broadcast_socket, status_socket })
+        (id, NodeAccess { address, authority: tls_ca, broadcast_socket, status_socket })
     };
-    of_doors(file, file.nodes.iter().zip(1..).map(door).collect())
+    site_of(file, file.nodes.iter().zip(1..).map(access).collect())
 }
 
 /// The frontends of their own as somebody outside sees them, by their numbers.
@@ -149,16 +149,16 @@ pub(crate) fn site(file: &NetworkFile) -> anyhow::Result<Site> {
 /// # Errors
 /// A file that is named cannot be read.
 pub(crate) fn frontends(file: &NetworkFile) -> anyhow::Result<Site> {
-    let door = |(frontend, id)| {
+    let access = |(frontend, id)| {
         let orderer_node::dev::FrontendEntry { address, status_socket, tls_ca, .. } = Clone::clone(frontend);
         // They have no socket for clients.
-        (id, Door { address, authority: tls_ca, broadcast_socket: PathBuf::new(), status_socket })
+        (id, NodeAccess { address, authority: tls_ca, broadcast_socket: PathBuf::new(), status_socket })
     };
-    of_doors(file, file.frontends.iter().zip(1..).map(door).collect())
+    site_of(file, file.frontends.iter().zip(1..).map(access).collect())
 }
 
-fn of_doors(file: &NetworkFile, doors: BTreeMap<NodeId, Door>) -> anyhow::Result<Site> {
+fn site_of(file: &NetworkFile, access: BTreeMap<NodeId, NodeAccess>) -> anyhow::Result<Site> {
     let user = EnvelopeFactory::load(ChannelId::new(&file.channel)?, &file.client.msp_dir, &file.client.msp_id)?;
     let genesis = fs::read(&file.genesis).with_context(|| format!("cannot read {}", file.genesis.display()))?;
-    Ok(Site { genesis: genesis.into(), user, doors })
+    Ok(Site { genesis: genesis.into(), user, access })
 }

@@ -22,7 +22,7 @@ use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
 use crate::process::{Process, read_log, tail};
-use crate::site::{Door, NodeId, PATIENCE, POLL, Site};
+use crate::site::{NodeAccess, NodeId, PATIENCE, POLL, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
 #[derive(Debug)]
@@ -74,20 +74,20 @@ impl Network {
         let port = free_ports(ORDERERS)?;
         let genesis = material::genesis_block(&profile(port)?)?;
         fs::write(folder.path().join("genesis.block"), &genesis)?;
-        let mut doors = BTreeMap::new();
+        let mut accesses = BTreeMap::new();
         for at in 0..ORDERERS {
             let id = NodeId::from(at) + 1;
             let of_node = folder.path().join(format!("o{id}"));
-            let door = Door {
+            let access = NodeAccess {
                 address: format!("127.0.0.1:{}", port + at),
                 authority: keys.tls_authority(),
                 broadcast_socket: of_node.join("broadcast.sock"),
                 status_socket: of_node.join("status.sock"),
             };
-            write_config(&of_node, &keys.orderer(id), &door, settings)?;
-            doors.insert(id, door);
+            write_config(&of_node, &keys.orderer(id), &access, settings)?;
+            accesses.insert(id, access);
         }
-        let site = Site { genesis, user: material::user(CHANNEL)?, doors };
+        let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         Ok(Self { site, folder, nodes: BTreeMap::new(), has_failed: false, _alone: alone })
     }
 
@@ -310,9 +310,9 @@ pub fn temporary_folder() -> anyhow::Result<TempDir> {
     Ok(tempfile::Builder::new().prefix("ordering-").tempdir()?)
 }
 
-fn write_config(folder: &Path, keys: &Path, door: &Door, settings: &WrittenSettings) -> anyhow::Result<()> {
+fn write_config(folder: &Path, keys: &Path, access: &NodeAccess, settings: &WrittenSettings) -> anyhow::Result<()> {
     let config = toml::Table::from_iter([
-        ("listen_address".to_owned(), door.address.clone().into()),
+        ("listen_address".to_owned(), access.address.clone().into()),
         ("data_dir".to_owned(), DATA.into()),
         ("channels".to_owned(), vec!["../genesis.block"].into()),
         ("log".to_owned(), "info".into()),
@@ -323,7 +323,7 @@ fn write_config(folder: &Path, keys: &Path, door: &Door, settings: &WrittenSetti
         ),
         (
             "sockets".to_owned(),
-            table([("broadcast", path(&door.broadcast_socket)), ("status", path(&door.status_socket))]),
+            table([("broadcast", path(&access.broadcast_socket)), ("status", path(&access.status_socket))]),
         ),
         ("ordering".to_owned(), toml::Value::try_from(settings)?),
     ]);

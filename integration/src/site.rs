@@ -21,12 +21,12 @@ pub type NodeId = u32;
 pub struct Site {
     pub(crate) genesis: Bytes,
     pub(crate) user: EnvelopeFactory,
-    pub(crate) doors: BTreeMap<NodeId, Door>,
+    pub(crate) access: BTreeMap<NodeId, NodeAccess>,
 }
 
-/// Where one node is reached.
+/// The address and the sockets of one node or standalone frontend.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct NodeAccess {
     /// `host:port`.
     pub(crate) address: String,
     /// The authority of its server certificate, PEM.
@@ -39,13 +39,13 @@ impl Site {
     /// All ids.
     #[must_use]
     pub fn ids(&self) -> Vec<NodeId> {
-        self.doors.keys().copied().collect()
+        self.access.keys().copied().collect()
     }
 
     /// Where a node listens, `host:port`.
     #[must_use]
     pub fn address(&self, id: NodeId) -> String {
-        self.doors.get(&id).map(|door| door.address.clone()).unwrap_or_default()
+        self.access.get(&id).map(|access| access.address.clone()).unwrap_or_default()
     }
 
     /// How clients reach a node.
@@ -53,8 +53,8 @@ impl Site {
     /// # Errors
     /// There is no such node, or the authority's certificate cannot be read.
     pub fn endpoint(&self, id: NodeId) -> anyhow::Result<Endpoint> {
-        let door = self.door(id)?;
-        Ok(Endpoint::tls(&door.address, &door.authority, None)?)
+        let access = self.access(id)?;
+        Ok(Endpoint::tls(&access.address, &access.authority, None)?)
     }
 
     /// How programs on the same machine reach a node.
@@ -62,7 +62,7 @@ impl Site {
     /// # Errors
     /// There is no such node.
     pub fn unix_endpoint(&self, id: NodeId) -> anyhow::Result<Endpoint> {
-        Ok(Endpoint::unix(&self.door(id)?.broadcast_socket))
+        Ok(Endpoint::unix(&self.access(id)?.broadcast_socket))
     }
 
     /// The Unix socket of a node's status.
@@ -70,7 +70,7 @@ impl Site {
     /// # Errors
     /// There is no such node.
     pub fn status_socket(&self, id: NodeId) -> anyhow::Result<&Path> {
-        Ok(&self.door(id)?.status_socket)
+        Ok(&self.access(id)?.status_socket)
     }
 
     /// Somebody whom the channel knows.
@@ -185,8 +185,8 @@ impl Site {
         pending
     }
 
-    fn door(&self, id: NodeId) -> anyhow::Result<&Door> {
-        self.doors.get(&id).with_context(|| format!("there is no node {id}"))
+    fn access(&self, id: NodeId) -> anyhow::Result<&NodeAccess> {
+        self.access.get(&id).with_context(|| format!("there is no node {id}"))
     }
 }
 

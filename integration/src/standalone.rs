@@ -15,7 +15,7 @@ use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
 use crate::process::Process;
-use crate::site::{Door, Site};
+use crate::site::{NodeAccess, Site};
 
 /// The frontend; it is killed when this is dropped.
 #[derive(Debug)]
@@ -90,9 +90,14 @@ impl StandaloneFrontend {
     }
 
     /// Clients reach it as they reach a node.
-    pub(crate) fn door(&self) -> Door {
+    pub(crate) fn access(&self) -> NodeAccess {
         let (broadcast_socket, status_socket) = (self.file("frontend.sock"), self.file("status.sock"));
-        Door { address: self.tls_address(), authority: material::tls_authority(), broadcast_socket, status_socket }
+        NodeAccess {
+            address: self.tls_address(),
+            authority: material::tls_authority(),
+            broadcast_socket,
+            status_socket,
+        }
     }
 
     /// Where it listens with TLS.

@@ -21,7 +21,7 @@ pub(super) struct Target {
     /// Of a network of ours; opaque requests need it.
     pub(super) network_file: Option<PathBuf>,
     /// Where Broadcast and Deliver are served, `host:port`.
-    pub(super) doors: Vec<String>,
+    pub(super) endpoints: Vec<String>,
     /// The authority of their server certificates.
     pub(super) tls_ca: PathBuf,
     pub(super) msp_dir: PathBuf,
@@ -37,9 +37,9 @@ pub(super) struct Target {
 pub(super) struct LoadPlan {
     pub(super) content: Content,
     pub(super) pace: Pace,
-    /// Only to the first door, as one client has one orderer.
-    pub(super) is_to_one_door: bool,
-    /// Broadcast streams to each door.
+    /// Only to the first endpoint, as one client has one orderer.
+    pub(super) is_to_one_endpoint: bool,
+    /// Broadcast streams to each endpoint.
     pub(super) streams: usize,
     pub(super) receivers: usize,
     pub(super) extent: Extent,
@@ -81,11 +81,11 @@ pub(super) struct Outcome {
 }
 
 impl LoadPlan {
-    /// Signed envelopes with a payload of 200 B, to all doors, for as long as asked for.
+    /// Signed envelopes with a payload of 200 B, to all endpoints, for as long as asked for.
     pub(super) const USUAL: Self = Self {
         content: Content::Real(200),
         pace: Pace::Outstanding(50),
-        is_to_one_door: false,
+        is_to_one_endpoint: false,
         streams: 1,
         receivers: 1,
         extent: Extent::Seconds(1),
@@ -103,7 +103,7 @@ impl LoadPlan {
     pub(super) fn describe_pace(&self) -> String {
         match self.pace {
             Pace::Outstanding(count) => {
-                let streams = match (self.is_to_one_door, self.streams) {
+                let streams = match (self.is_to_one_endpoint, self.streams) {
                     (true, 1) => "one stream".to_owned(),
                     (true, streams) => format!("{streams} streams"),
                     (false, 1) => "a stream to each frontend".to_owned(),
@@ -126,9 +126,9 @@ impl LoadPlan {
                 give("--frontends", &1);
             }
             (Content::Real(bytes) | Content::Opaque(bytes), _) => {
-                let count = if self.is_to_one_door { 1 } else { target.doors.len() };
-                for door in &target.doors[..count] {
-                    give("--endpoint", door);
+                let count = if self.is_to_one_endpoint { 1 } else { target.endpoints.len() };
+                for address in &target.endpoints[..count] {
+                    give("--endpoint", address);
                 }
                 give("--tls-ca", &target.tls_ca.display());
                 give("--msp", &target.msp_dir.display());
@@ -251,7 +251,7 @@ mod tests {
     fn target() -> Target {
         Target {
             network_file: Some("/n/network.json".into()),
-            doors: vec!["a:1".to_owned(), "b:2".to_owned()],
+            endpoints: vec!["a:1".to_owned(), "b:2".to_owned()],
             tls_ca: "/ca".into(),
             msp_dir: "/msp".into(),
             msp_id: "Org1MSP".to_owned(),
@@ -264,7 +264,7 @@ mod tests {
         LoadPlan {
             content: Content::Real(200),
             pace: Pace::Outstanding(9),
-            is_to_one_door: false,
+            is_to_one_endpoint: false,
             streams: 2,
             receivers: 3,
             extent: Extent::Seconds(4),
@@ -282,7 +282,8 @@ mod tests {
         assert_eq!((args.endpoints.len(), args.processes.len()), (2, 2));
         assert_eq!((args.size, args.seconds, args.streams.get()), (200, Some(4), 2));
         assert!(plan().arguments(&target()).join(" ").contains("--channel c --size 200 --receivers 3"));
-        let one = LoadPlan { is_to_one_door: true, pace: Pace::PerSecond(1000), extent: Extent::Count(50), ..plan() };
+        let one =
+            LoadPlan { is_to_one_endpoint: true, pace: Pace::PerSecond(1000), extent: Extent::Count(50), ..plan() };
         let args = parsed(&one);
         assert_eq!((args.endpoints.len(), args.rate, args.count, args.outstanding), (1, Some(1000), Some(50), None));
     }

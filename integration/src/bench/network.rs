@@ -142,14 +142,14 @@ impl DevProcess {
     pub(super) fn target(&self) -> anyhow::Result<Target> {
         let NetworkFile { nodes, frontends, client, channels, .. } = &self.file;
         let first = nodes.first().context("a network without nodes")?;
-        let doors: Vec<String> = match &frontends[..] {
+        let endpoints: Vec<String> = match &frontends[..] {
             [] => nodes.iter().map(|node| node.address.clone()).collect(),
             some => some.iter().map(|frontend| frontend.address.clone()).collect(),
         };
         let of_nodes = nodes.iter().map(|node| (node.name.clone(), node.pid));
         Ok(Target {
             network_file: Some(self.folder.path().join("data/network.json")),
-            doors,
+            endpoints,
             tls_ca: first.tls_ca.clone(),
             msp_dir: client.msp_dir.clone(),
             msp_id: client.msp_id.clone(),

@@ -243,7 +243,7 @@ fn idle() -> Scenario {
     Scenario {
         name: "idle",
         system: System::Ours(NetworkPlan { block_envelopes_max: 1, ..NetworkPlan::ONE_FRONTEND }),
-        loads: vec![LoadPlan { pace: Pace::Outstanding(1), is_to_one_door: true, ..LoadPlan::USUAL }],
+        loads: vec![LoadPlan { pace: Pace::Outstanding(1), is_to_one_endpoint: true, ..LoadPlan::USUAL }],
         figures: vec![Figure {
             name: "idle",
             what: "submit to delivered for one client that waits for each envelope, half of them",
@@ -362,7 +362,7 @@ const NOBODY: &str = "no client signatures";
 
 /// Enough on their way that blocks fill and no node waits.
 const BUSY: LoadPlan = LoadPlan { pace: Pace::Outstanding(250), ..LoadPlan::USUAL };
-/// The same through one door.
+/// The same through one endpoint.
 const BUSY_FRONTEND: LoadPlan = LoadPlan { streams: 4, ..BUSY };
 /// One verification of a P-256 signature on the machine that the targets were set on.
 const VERIFICATION_US: f64 = 49.0;

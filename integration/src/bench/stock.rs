@@ -150,17 +150,17 @@ impl StockOrderers {
 
     /// A leader is elected first, and then known to all.
     async fn wait_until_open(&self) -> anyhow::Result<()> {
-        let Target { doors, tls_ca, msp_dir, msp_id, .. } = &self.target;
+        let Target { endpoints, tls_ca, msp_dir, msp_id, .. } = &self.target;
         let user = EnvelopeFactory::load(ChannelId::new(CHANNEL)?, msp_dir, msp_id)?;
         let since = Instant::now();
-        for door in doors {
-            let endpoint = Endpoint::tls(door, tls_ca, None)?;
+        for address in endpoints {
+            let endpoint = Endpoint::tls(address, tls_ca, None)?;
             loop {
                 let tried = timeout(ANSWER_PATIENCE, broadcast(&endpoint, [user.transaction_of_size(10)])).await;
                 if let Ok(Ok(())) = tried {
                     break;
                 }
-                ensure!(since.elapsed() < PATIENCE, "{door} takes no envelopes: {tried:?}");
+                ensure!(since.elapsed() < PATIENCE, "{address} takes no envelopes: {tried:?}");
                 sleep(POLL).await;
             }
         }
@@ -201,7 +201,7 @@ impl Setup<'_> {
         let (msp_dir, msp_id) = self.keys.user();
         Target {
             network_file: None,
-            doors: (1..=self.nodes).map(|id| self.address(id)).collect(),
+            endpoints: (1..=self.nodes).map(|id| self.address(id)).collect(),
             tls_ca: self.keys.tls_authority(),
             msp_dir,
             msp_id: msp_id.to_owned(),

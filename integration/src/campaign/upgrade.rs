@@ -54,10 +54,10 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     begin(network, plan, old).await?;
     let start = |programs: &Path| StandaloneFrontend::start_by(&programs.join(FRONTEND), network.genesis());
     let (mut frontends, mut site) = ([start(old)?, start(new)?], Site::clone(network));
-    site.doors.extend((site.doors.len() as NodeId + 1..).zip(frontends.iter().map(StandaloneFrontend::door)));
-    let doors = site.ids();
-    figures.note_load(plan.load, doors.len());
-    let (load, watches) = (Load::start(&site, &doors, plan.load)?, Watch::all(&site, &doors)?);
+    site.access.extend((site.access.len() as NodeId + 1..).zip(frontends.iter().map(StandaloneFrontend::access)));
+    let targets = site.ids();
+    figures.note_load(plan.load, targets.len());
+    let (load, watches) = (Load::start(&site, &targets, plan.load)?, Watch::all(&site, &targets)?);
     agree_on_a_state(network).await?;
 
     let rounds = [("upgrade", new, None), ("back", old, None), ("upgrade again", new, None)];
@@ -84,7 +84,7 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     agree_on_a_state(network).await?;
 
     let outcome = load.stop().await?;
-    let audit = Audit::of(&site, &doors).await?;
+    let audit = Audit::of(&site, &targets).await?;
     audit.check(&outcome, &watches)?;
     for frontend in &frontends {
         accuses_nobody(frontend, network).await?;

@@ -20,12 +20,12 @@
 
 mod args;
 mod chain;
+mod checks;
 mod command;
 mod describe;
 mod direct;
 mod direct_lane;
 mod dues;
-mod judge;
 mod key;
 mod lane;
 mod limits;

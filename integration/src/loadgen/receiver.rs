@@ -22,13 +22,13 @@ use super::shared::Shared;
 
 /// A receiver at work. Dropping it ends it.
 pub(super) struct Receiver {
-    standing: watch::Receiver<Standing>,
+    position: watch::Receiver<ChainPosition>,
     _task: AbortOnDropHandle<()>,
 }
 
 /// How far a receiver has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct ChainPosition {
     /// Number of the next block.
     pub(super) next: u64,
     /// Hash of the last block's header.
@@ -59,7 +59,7 @@ pub(super) struct Task {
 
 struct Following {
     task: Task,
-    standing: watch::Sender<Standing>,
+    position: watch::Sender<ChainPosition>,
 }
 
 impl Receiver {
@@ -77,22 +77,22 @@ impl Receiver {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (sender, standing) = watch::channel(Standing { next: task.next, tip: task.tip, broken: None });
-        let following = follow(Following { task, standing: sender });
-        Self { standing, _task: AbortOnDropHandle::new(tokio::spawn(following)) }
+        let (sender, position) = watch::channel(ChainPosition { next: task.next, tip: task.tip, broken: None });
+        let following = follow(Following { task, position: sender });
+        Self { position, _task: AbortOnDropHandle::new(tokio::spawn(following)) }
     }
 
     /// How far it has come.
-    pub(super) fn standing(&self) -> Standing {
-        self.standing.borrow().clone()
+    pub(super) fn position(&self) -> ChainPosition {
+        self.position.borrow().clone()
     }
 
     /// Waits until it has come so far or goes no further.
-    pub(super) async fn reach(&mut self, next: u64) -> Standing {
-        let is_there = |standing: &Standing| standing.next >= next || standing.broken.is_some();
+    pub(super) async fn reach(&mut self, next: u64) -> ChainPosition {
+        let is_there = |position: &ChainPosition| position.next >= next || position.broken.is_some();
         // It fails only behind a task that has ended, whose last word stands.
-        drop(self.standing.wait_for(is_there).await);
-        self.standing()
+        drop(self.position.wait_for(is_there).await);
+        self.position()
     }
 }
 
@@ -150,7 +150,7 @@ impl Following {
     }
 
     fn enter_broken(&self, why: String) {
-        self.standing.send_modify(|standing| standing.broken = Some(why));
+        self.position.send_modify(|position| position.broken = Some(why));
     }
 
     fn on_block(&mut self, header: Option<&BlockHeader>, entries: &[Bytes], at: Instant) -> Result<(), String> {
@@ -164,7 +164,7 @@ impl Following {
         }
         let (next, tip) = (self.task.next + 1, hash);
         (self.task.next, self.task.tip) = (next, tip);
-        self.standing.send_modify(|standing| (standing.next, standing.tip) = (next, tip));
+        self.position.send_modify(|position| (position.next, position.tip) = (next, tip));
         Ok(())
     }
 }

@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::args::LoadgenArgs;
 use super::chain::{Chain, Cutting};
+use super::checks::{check_counts, check_receivers};
 use super::describe::rates;
 use super::direct::DirectFrontends;
-use super::judge::{judge, judge_receivers};
 use super::limits::{
     COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, PREPARED_PER_S, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE,
     WATCH_INTERVAL,
@@ -133,7 +133,7 @@ impl Load {
         ticker.stop().await;
         sleep(self.settle_time()).await;
         for of_channel in &mut receivers {
-            failures.extend(judge_receivers(of_channel).await);
+            failures.extend(check_receivers(of_channel).await);
         }
         failures.extend(shared.sources.failures());
         drop(receivers);
@@ -245,7 +245,7 @@ impl Load {
         let matching = self.shared.matching();
         let tally = matching.tally();
         let counts = self.counts(&tally, matching.acknowledged_undelivered());
-        failures.extend(judge(&counts));
+        failures.extend(check_counts(&counts));
         let window = match self.plan.extent {
             Extent::Count(_) | Extent::File => {
                 tally.last_delivery.unwrap_or(measured.until.at).saturating_duration_since(measured.from.at)

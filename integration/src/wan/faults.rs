@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use super::args::FaultsArgs;
 use super::layout::Layout;
 use super::load::{Load, LoadPlan};
-use super::network::{Door, WanNetwork};
+use super::network::{ClientSite, WanNetwork};
 use super::outcome::{Fault, FaultsOutcome, LeaderChange, SiteCourse};
 use super::reigns::{Beginning, Reigns};
 use super::{page, write_json, write_text};
@@ -24,7 +24,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
     let layout = Layout::of(&args.setting)?;
     let mut network = WanNetwork::start(&args.setting, &layout, args.block).await?;
     let ids = network.nodes.ids();
-    let doors = network.doors();
+    let clients = network.clients();
     let watches = Watch::all(&network.frontends, &network.frontends.ids())?;
     let reigns = Reigns::start(network.nodes.clone());
     let plan = LoadPlan {
@@ -34,7 +34,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
         warmup_s: 0,
         tick_ms: TICK_MS,
     };
-    let loads = doors.iter().map(|door| Load::start(door, &plan, network.folder()));
+    let loads = clients.iter().map(|client| Load::start(client, &plan, network.folder()));
     let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
     let mut course =
         Course { network: &mut network, watches: &watches, step: Duration::from_secs(args.step), done: Vec::new() };
@@ -48,7 +48,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
     for watch in &watches {
         watch.check(&audit).context("what a client was given")?;
     }
-    let outcome = judge(args, &network.description, (&doors, &reports), (done, leaders, &audit));
+    let outcome = judge(args, &network.description, (&clients, &reports), (done, leaders, &audit));
     print!("{}", page::text(&outcome));
     if let Some(file) = &args.html {
         write_text(&page::page(&outcome).render(), file)?;
@@ -165,7 +165,7 @@ impl Course<'_> {
 fn judge(
     args: &FaultsArgs,
     setting: &str,
-    (doors, reports): (&[Door], &[Report]),
+    (clients, reports): (&[ClientSite], &[Report]),
     (done, leaders, audit): (Vec<Done>, Vec<Led>, &Audit),
 ) -> FaultsOutcome {
     let began = reports.iter().map(|report| report.began_unix_s).fold(f64::INFINITY, f64::min);
@@ -178,8 +178,8 @@ fn judge(
         reason,
     };
     let leaders = leaders.into_iter().map(change).collect();
-    let course = |(door, report): (&Door, &Report)| SiteCourse {
-        site: door.site.clone(),
+    let course = |(client, report): (&ClientSite, &Report)| SiteCourse {
+        site: client.site.clone(),
         began_s: report.began_unix_s - began,
         latency: report.latency,
         sent: report.counts.sent,
@@ -190,8 +190,8 @@ fn judge(
         timeline: report.timeline.clone(),
     };
     let mut failures: Vec<String> = Vec::new();
-    for (door, report) in doors.iter().zip(reports) {
-        failures.extend(report.failures.iter().map(|failure| format!("{}: {failure}", door.site)));
+    for (client, report) in clients.iter().zip(reports) {
+        failures.extend(report.failures.iter().map(|failure| format!("{}: {failure}", client.site)));
     }
     let long = faults.iter().filter(|fault| fault.outage_s > args.outage_max);
     failures.extend(long.map(|fault| format!("{}: {:.1} s without a block", fault.what, fault.outage_s)));
@@ -200,7 +200,7 @@ fn judge(
         conditions: format!("{setting}; {rate} envelopes/s of {PAYLOAD_BYTES} B at each site, blocks of {block}"),
         faults,
         leaders,
-        sites: doors.iter().zip(reports).map(course).collect(),
+        sites: clients.iter().zip(reports).map(course).collect(),
         blocks: audit.blocks() as u64,
         envelopes: audit.envelopes() as u64,
         failures,

@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 use super::args::LatencyArgs;
 use super::layout::Layout;
 use super::load::{Load, LoadPlan};
-use super::network::{Door, Reign, WanNetwork};
+use super::network::{ClientSite, Reign, WanNetwork};
 use super::outcome::{LatencyOutcome, SiteLatency};
 use super::write_json;
 use crate::loadgen::Report;
@@ -52,47 +52,47 @@ async fn measure(
 ) -> anyhow::Result<(String, Vec<SiteLatency>)> {
     let block = if args.rate.is_some() { args.block } else { 1 };
     let network = WanNetwork::start(&args.setting, layout, block).await?;
-    let (ids, doors) = (network.nodes.ids(), network.doors());
+    let (ids, clients) = (network.nodes.ids(), network.clients());
     let plan = LoadPlan {
-        rate_per_s: args.rate.map(|rate| rate.div_ceil(doors.len() as u32)),
+        rate_per_s: args.rate.map(|rate| rate.div_ceil(clients.len() as u32)),
         payload_bytes: args.size,
         seconds: args.seconds,
         warmup_s: WARMUP_S,
         tick_ms: 1000,
     };
     let mut sites = Vec::new();
-    let mut judged = |door: &Door, report: &Report, (before, after): (Reign, Reign)| {
-        let place = layout.matrix.site(&door.site).context("a frontend is at a site of the matrix")?;
-        failures.extend(report.failures.iter().map(|failure| format!("{}: {failure}", door.site)));
+    let mut judged = |client: &ClientSite, report: &Report, (before, after): (Reign, Reign)| {
+        let place = layout.matrix.site(&client.site).context("a frontend is at a site of the matrix")?;
+        failures.extend(report.failures.iter().map(|failure| format!("{}: {failure}", client.site)));
         sites.push(SiteLatency {
-            site: door.site.clone(),
+            site: client.site.clone(),
             leader: layout.names()[after.leader].to_owned(),
             regency_changes: after.regency - before.regency,
             latency: report.latency,
             acknowledgement: report.acknowledgement,
             floor_ms: layout.floor_ms(after.leader, place)?,
-            laboratory_ms: laboratory.get(&door.site).copied(),
+            laboratory_ms: laboratory.get(&client.site).copied(),
         });
         anyhow::Ok(())
     };
     tokio::time::sleep(SETTLE).await;
     if args.rate.is_some() {
         let before = network.reign(&ids).await?;
-        let loads = doors.iter().map(|door| Load::start(door, &plan, network.folder()));
+        let loads = clients.iter().map(|client| Load::start(client, &plan, network.folder()));
         let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
         let reports = try_join_all(loads.into_iter().map(Load::finish)).await?;
         let after = network.reign(&ids).await?;
-        for (door, report) in doors.iter().zip(&reports) {
-            judged(door, report, (before, after))?;
+        for (client, report) in clients.iter().zip(&reports) {
+            judged(client, report, (before, after))?;
         }
         return Ok((network.description.clone(), sites));
     }
-    for door in &doors {
+    for client in &clients {
         let before = network.reign(&ids).await?;
-        let report = Load::start(door, &plan, network.folder())?.finish().await?;
+        let report = Load::start(client, &plan, network.folder())?.finish().await?;
         let after = network.reign(&ids).await?;
-        judged(door, &report, (before, after))?;
-        eprintln!("{}: p50 {:.1} ms", door.site, report.latency.p50_ms);
+        judged(client, &report, (before, after))?;
+        eprintln!("{}: p50 {:.1} ms", client.site, report.latency.p50_ms);
     }
     Ok((network.description.clone(), sites))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use super::network::Door;
+use super::network::ClientSite;
 use crate::bench::program;
 use crate::loadgen::Report;
 use crate::process::{Process, tail};
@@ -34,14 +34,14 @@ impl Load {
     ///
     /// # Errors
     /// It cannot be started.
-    pub(super) fn start(door: &Door, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Self> {
-        let report = folder.join(format!("{}.json", door.name));
+    pub(super) fn start(client: &ClientSite, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Self> {
+        let report = folder.join(format!("{}.json", client.name));
         if report.exists() {
             std::fs::remove_file(&report).with_context(|| format!("cannot remove {}", report.display()))?;
         }
         let mut command = Command::new(program("loadgen")?);
-        command.args(["--endpoint", &door.address, "--mspid", &door.msp_id, "--channel", &door.channel]);
-        command.arg("--tls-ca").arg(&door.tls_ca).arg("--msp").arg(&door.msp_dir).arg("--json").arg(&report);
+        command.args(["--endpoint", &client.address, "--mspid", &client.msp_id, "--channel", &client.channel]);
+        command.arg("--tls-ca").arg(&client.tls_ca).arg("--msp").arg(&client.msp_dir).arg("--json").arg(&report);
         for (name, value) in [
             ("--size", u64::from(plan.payload_bytes)),
             ("--for", plan.seconds),
@@ -54,8 +54,8 @@ impl Load {
             Some(rate) => command.args(["--rate", &rate.to_string()]),
             None => command.args(["--outstanding", "1"]),
         };
-        let log = folder.join(format!("{}.load.log", door.name));
-        let process = Process::start(&format!("loadgen at {}", door.name), &mut command, &log)?;
+        let log = folder.join(format!("{}.load.log", client.name));
+        let process = Process::start(&format!("loadgen at {}", client.name), &mut command, &log)?;
         Ok(Self { process, report, patience: Duration::from_secs(plan.seconds + plan.warmup_s) + PATIENCE })
     }
 

@@ -38,8 +38,8 @@ pub(super) struct WanNetwork {
 
 /// Where the clients of one site connect.
 #[derive(Clone, Debug)]
-pub(super) struct Door {
-    /// Of the frontend.
+pub(super) struct ClientSite {
+    /// The name of the frontend.
     pub(super) name: String,
     pub(super) site: String,
     pub(super) address: String,
@@ -142,9 +142,9 @@ impl WanNetwork {
         self.folder.path()
     }
 
-    /// A door for each frontend, in order.
-    pub(super) fn doors(&self) -> Vec<Door> {
-        let door = |it: &orderer_node::dev::FrontendEntry| Door {
+    /// One for each frontend, in order.
+    pub(super) fn clients(&self) -> Vec<ClientSite> {
+        let client = |it: &orderer_node::dev::FrontendEntry| ClientSite {
             name: it.name.clone(),
             site: it.site.clone().unwrap_or_default(),
             address: it.address.clone(),
@@ -153,7 +153,7 @@ impl WanNetwork {
             msp_id: self.file.client.msp_id.clone(),
             channel: self.file.channel.clone(),
         };
-        self.file.frontends.iter().map(door).collect()
+        self.file.frontends.iter().map(client).collect()
     }
 
     /// The site of a node.

@@ -77,7 +77,7 @@ impl Misleading {
         }
     }
 
-    /// Answers somebody who comes to the node's door, behind which it listens at a port.
+    /// Serves a connection to the node's proxy; the real node listens at the port `behind`.
     pub async fn receive(
         self: Arc<Self>,
         visitor: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

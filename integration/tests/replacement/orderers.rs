@@ -28,8 +28,8 @@ use tempfile::TempDir;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use crate::admin::get;
-use crate::door::{Door, Manner};
 use crate::new_tls::NewTls;
+use crate::proxy::{FaultyProxy, Manner};
 use crate::release::{Fabric, Release};
 
 pub const CHANNEL: &str = "testchannel";
@@ -51,8 +51,8 @@ pub struct Orderers {
     settings: BTreeMap<u16, BTreeMap<String, String>>,
     /// Where clients go instead of to any node.
     pub frontend: Option<Endpoint>,
-    /// What stands before nodes that lie.
-    doors: BTreeMap<u16, Door>,
+    /// The proxies in front of faulty nodes.
+    proxies: BTreeMap<u16, FaultyProxy>,
     /// The release whose own orderers run.
     stock: Option<PathBuf>,
     /// The folder of the `orderer.yaml` that all nodes read.
@@ -206,7 +206,7 @@ impl Orderers {
             has_admin_tls,
             settings: BTreeMap::new(),
             frontend: None,
-            doors: BTreeMap::new(),
+            proxies: BTreeMap::new(),
             stock: None,
             sample_file: binary::workspace().join("configs"),
             processes,
@@ -248,7 +248,7 @@ impl Orderers {
         if runs {
             self.stop(id, Signal::SIGTERM).await;
         }
-        self.doors.insert(id, Door::put(self.port_of(id), self.new_port(id), manner).await);
+        self.proxies.insert(id, FaultyProxy::put(self.port_of(id), self.new_port(id), manner).await);
         if runs {
             self.start_again(id).await;
         }
@@ -256,7 +256,7 @@ impl Orderers {
 
     /// How often a node that lies has done so.
     pub fn lies(&self, id: u16) -> u64 {
-        self.doors[&id].lies()
+        self.proxies[&id].lies()
     }
 
     /// A first block with which nobody began.
@@ -606,7 +606,7 @@ impl Orderers {
             private_key = new_tls.key.display().to_string();
         }
         let authority = self.authorities().display().to_string();
-        let listens_at = if self.doors.contains_key(&id) { self.new_port(id) } else { self.port_of(id) };
+        let listens_at = if self.proxies.contains_key(&id) { self.new_port(id) } else { self.port_of(id) };
         let mut set = BTreeMap::from(
             [
                 ("FABRIC_CFG_PATH", self.sample_file.display().to_string()),

@@ -47,7 +47,7 @@ pub(super) struct Ended {
 
 /// The state of a channel, from the status report of a node or frontend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct ChannelStatus {
     pub(super) name: String,
     /// Blocks that clients see.
     pub(super) height: u64,
@@ -114,15 +114,15 @@ impl Fleet {
     }
 
     /// The channel's status at each running node that answers within a second.
-    pub(super) async fn standings(&self, channel: &str) -> Vec<Standing> {
-        standings(&self.members, channel).await
+    pub(super) async fn statuses(&self, channel: &str) -> Vec<ChannelStatus> {
+        statuses(&self.members, channel).await
     }
 
     /// Waits until every node and frontend accepts envelopes for the channel. Returns its status at the nodes.
     ///
     /// # Errors
     /// A node ends, or it takes too long.
-    pub(super) async fn wait_until_open(&mut self, channel: &str) -> anyhow::Result<Vec<Standing>> {
+    pub(super) async fn wait_until_open(&mut self, channel: &str) -> anyhow::Result<Vec<ChannelStatus>> {
         let deadline = Instant::now() + OPEN_TIMEOUT;
         loop {
             if let Some(ended) = self.newly_ended().first() {
@@ -134,18 +134,18 @@ impl Fleet {
                     tail(&ended.log)
                 );
             }
-            let standings = self.standings(channel).await;
-            let is_open = |of: &[Standing], all: usize| of.len() == all && of.iter().all(|it| it.is_open);
-            if is_open(&standings, self.members.len())
-                && is_open(&self::standings(&self.frontends, channel).await, self.frontends.len())
+            let statuses = self.statuses(channel).await;
+            let is_open = |of: &[ChannelStatus], all: usize| of.len() == all && of.iter().all(|it| it.is_open);
+            if is_open(&statuses, self.members.len())
+                && is_open(&self::statuses(&self.frontends, channel).await, self.frontends.len())
             {
-                return Ok(standings);
+                return Ok(statuses);
             }
             if Instant::now() > deadline {
                 bail!(
                     "not all nodes and frontends are open for channel {channel} after {} s{}",
                     OPEN_TIMEOUT.as_secs(),
-                    self.explain(&standings)
+                    self.explain(&statuses)
                 );
             }
             sleep(POLL_INTERVAL).await;
@@ -170,11 +170,11 @@ impl Fleet {
         killed
     }
 
-    fn explain(&self, standings: &[Standing]) -> String {
+    fn explain(&self, statuses: &[ChannelStatus]) -> String {
         let explain = |member: &Member| {
-            let state = match standings.iter().find(|standing| standing.name == member.name) {
+            let state = match statuses.iter().find(|status| status.name == member.name) {
                 None => "does not answer",
-                Some(standing) if standing.is_open => "is open",
+                Some(status) if status.is_open => "is open",
                 Some(_) => "is not open yet",
             };
             format!("; {} {state} ({})", member.name, member.log.display())
@@ -239,10 +239,10 @@ impl Member {
         Some(Ended { name: self.whose(), how: format!("ended ({status})"), log: self.log.clone() })
     }
 
-    async fn standing(&self, channel: &str) -> Option<Standing> {
+    async fn status(&self, channel: &str) -> Option<ChannelStatus> {
         let report = timeout(STATUS_TIMEOUT, status::fetch(&self.status_socket)).await.ok()?.ok()?;
         let ours = report.channels.iter().find(|it| it.id == channel)?;
-        Some(Standing {
+        Some(ChannelStatus {
             name: self.name.clone(),
             height: ours.certified_height,
             is_open: ours.state == "open",
@@ -252,9 +252,9 @@ impl Member {
 }
 
 /// The channel's status at each running process that answers within a second.
-async fn standings(members: &[Member], channel: &str) -> Vec<Standing> {
+async fn statuses(members: &[Member], channel: &str) -> Vec<ChannelStatus> {
     let living = members.iter().filter(|member| member.ended.is_none());
-    let asked = futures::future::join_all(living.map(|member| member.standing(channel))).await;
+    let asked = futures::future::join_all(living.map(|member| member.status(channel))).await;
     asked.into_iter().flatten().collect()
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use super::DevArgs;
 use super::agreement::{self, Agreement, Stretch};
 use super::display::Display;
-use super::fleet::{Fleet, Standing};
+use super::fleet::{ChannelStatus, Fleet};
 use super::follower::Follower;
 use super::network::Network;
 use super::network_file::NetworkFile;
@@ -26,7 +26,7 @@ pub(super) struct Scenario<'a> {
     /// The nodes by name.
     endpoints: Vec<(String, Endpoint)>,
     /// Where load is sent: the standalone frontends if there are any, otherwise the nodes.
-    doors: Vec<Endpoint>,
+    load_endpoints: Vec<Endpoint>,
     factory: EnvelopeFactory,
     verification: VerificationOption,
     rate_per_s: Option<u32>,
@@ -49,16 +49,16 @@ impl<'a> Scenario<'a> {
         let endpoint =
             |node: &super::NodeEntry| Ok((node.name.clone(), Endpoint::tls(&node.address, &node.tls_ca, None)?));
         let endpoints = description.nodes.iter().map(endpoint).collect::<anyhow::Result<Vec<_>>>()?;
-        let doors = description.frontends.iter().map(|it| Endpoint::tls(&it.address, &it.tls_ca, None));
-        let mut doors = doors.collect::<Result<Vec<_>, _>>()?;
-        if doors.is_empty() {
-            doors.extend(endpoints.iter().map(|(_, endpoint)| endpoint.clone()));
+        let load_endpoints = description.frontends.iter().map(|it| Endpoint::tls(&it.address, &it.tls_ca, None));
+        let mut load_endpoints = load_endpoints.collect::<Result<Vec<_>, _>>()?;
+        if load_endpoints.is_empty() {
+            load_endpoints.extend(endpoints.iter().map(|(_, endpoint)| endpoint.clone()));
         }
         Ok(Self {
             description,
             config: &network.config,
             endpoints,
-            doors,
+            load_endpoints,
             factory,
             verification: args.verification,
             rate_per_s: args.load,
@@ -77,11 +77,11 @@ impl<'a> Scenario<'a> {
         display: &mut Display,
         failures: &mut Vec<String>,
     ) -> anyhow::Result<()> {
-        let standings = fleet.wait_until_open(&self.description.channel).await?;
+        let statuses = fleet.wait_until_open(&self.description.channel).await?;
         for further in self.description.channels.iter().skip(1) {
             fleet.wait_until_open(&further.name).await?;
         }
-        let since = standings.iter().map(|standing| standing.height).max().unwrap_or(0).max(1);
+        let since = statuses.iter().map(|status| status.height).max().unwrap_or(0).max(1);
         self.introduce(display, since);
         let mut underway = self.begin(since);
         self.watch(&underway, fleet, display, failures).await?;
@@ -98,7 +98,7 @@ impl<'a> Scenario<'a> {
             if counts.due < self.expected_due() / 10 * 9 {
                 display.say("the load fell behind: this machine cannot sign and send as many");
             }
-            failures.extend(judge_load(counts, &underway.recorder));
+            failures.extend(check_load(counts, &underway.recorder));
         }
         let agreement = self.check_agreement(fleet, Stretch { since, height }).await?;
         if failures.is_empty() {
@@ -112,7 +112,7 @@ impl<'a> Scenario<'a> {
         let endpoints: Vec<Endpoint> = self.endpoints.iter().map(|(_, endpoint)| endpoint.clone()).collect();
         let follower = Follower::start(endpoints, self.factory.clone(), since, Arc::clone(&recorder));
         let load = self.rate_per_s.map(|rate_per_s| {
-            let plan = LoadPlan { endpoints: self.doors.clone(), streams_per_endpoint: 1, rate_per_s };
+            let plan = LoadPlan { endpoints: self.load_endpoints.clone(), streams_per_endpoint: 1, rate_per_s };
             OpenLoop::start(plan, self.factory.sign_ahead(DATA_BYTES), Arc::clone(&recorder))
         });
         Underway { recorder, follower, load }
@@ -142,18 +142,18 @@ impl<'a> Scenario<'a> {
             if let Some(broken) = underway.follower.broken() {
                 bail!("the chain is broken: {broken}");
             }
-            let standings = fleet.standings(&self.description.channel).await;
+            let statuses = fleet.statuses(&self.description.channel).await;
             let (now, envelopes) = (Instant::now(), underway.follower.envelopes());
             let rate = (envelopes - counted) as f64 / (now - counted_at).as_secs_f64();
             (counted, counted_at) = (envelopes, now);
-            display.status(&self.status_line(&standings, rate, &underway.recorder.latencies()));
+            display.status(&self.status_line(&statuses, rate, &underway.recorder.latencies()));
         }
     }
 
-    fn status_line(&self, standings: &[Standing], rate: f64, latencies: &Latencies) -> String {
-        let height = standings.iter().map(|standing| standing.height).max().unwrap_or(0);
-        let mut line = format!("height {height} | {rate:.0} envelopes/s | leader {}", self.leader(standings));
-        line += &format!(" | {} of {} nodes answer", standings.len(), self.endpoints.len());
+    fn status_line(&self, statuses: &[ChannelStatus], rate: f64, latencies: &Latencies) -> String {
+        let height = statuses.iter().map(|status| status.height).max().unwrap_or(0);
+        let mut line = format!("height {height} | {rate:.0} envelopes/s | leader {}", self.leader(statuses));
+        line += &format!(" | {} of {} nodes answer", statuses.len(), self.endpoints.len());
         if latencies.count > 0 {
             line += &format!(" | p50 {} p99 {}", millis(latencies.p50), millis(latencies.p99));
         }
@@ -166,9 +166,9 @@ impl<'a> Scenario<'a> {
     }
 
     /// The leader that most of the answering nodes report.
-    fn leader(&self, standings: &[Standing]) -> String {
-        let votes = |leader: u16| standings.iter().filter(|standing| standing.leader == Some(leader)).count();
-        let leader = standings.iter().filter_map(|standing| standing.leader).max_by_key(|leader| votes(*leader));
+    fn leader(&self, statuses: &[ChannelStatus]) -> String {
+        let votes = |leader: u16| statuses.iter().filter(|status| status.leader == Some(leader)).count();
+        let leader = statuses.iter().filter_map(|status| status.leader).max_by_key(|leader| votes(*leader));
         let node = leader.and_then(|leader| self.endpoints.get(usize::from(leader)));
         node.map_or("unknown", |(name, _)| name).to_owned()
     }
@@ -179,12 +179,12 @@ impl<'a> Scenario<'a> {
         let deadline = Instant::now() + QUIET_TIMEOUT;
         let (mut last, mut last_change) = (Vec::new(), Instant::now());
         loop {
-            let standings = fleet.standings(&self.description.channel).await;
-            if standings != last {
-                (last, last_change) = (standings, Instant::now());
+            let statuses = fleet.statuses(&self.description.channel).await;
+            if statuses != last {
+                (last, last_change) = (statuses, Instant::now());
             }
             let patience = if recorder.outstanding() == 0 { quiet } else { quiet * OUTSTANDING_PATIENCE };
-            let heights: Vec<u64> = last.iter().map(|standing| standing.height).collect();
+            let heights: Vec<u64> = last.iter().map(|status| status.height).collect();
             let is_equal = heights.windows(2).all(|pair| pair[0] == pair[1]);
             if let (true, Some(height)) = (is_equal && last_change.elapsed() >= patience, heights.first()) {
                 return Ok(*height);
@@ -203,8 +203,8 @@ impl<'a> Scenario<'a> {
 
     /// Compares the chains of the running nodes.
     async fn check_agreement(&self, fleet: &Fleet, stretch: Stretch) -> anyhow::Result<Agreement> {
-        let standings = fleet.standings(&self.description.channel).await;
-        let lives = |name: &str| standings.iter().any(|standing| standing.name == name);
+        let statuses = fleet.statuses(&self.description.channel).await;
+        let lives = |name: &str| statuses.iter().any(|status| status.name == name);
         let nodes: Vec<_> = self.endpoints.iter().filter(|(name, _)| lives(name)).cloned().collect();
         agreement::check(&nodes, &self.factory, self.config, stretch).await
     }
@@ -278,7 +278,7 @@ fn describe_load(counts: &LoadCounts, conditions: &str) -> String {
 }
 
 /// Lists lost, unanswered, repeated and refused envelopes. Skipped ones are no failure: the machine was too slow.
-fn judge_load(counts: &LoadCounts, recorder: &LatencyRecorder) -> Vec<String> {
+fn check_load(counts: &LoadCounts, recorder: &LatencyRecorder) -> Vec<String> {
     let unaccounted = recorder.unaccounted();
     let trouble = counts.trouble.as_deref().unwrap_or("no reason given");
     let findings = [
@@ -336,7 +336,7 @@ mod tests {
     fn only_what_is_lost_refused_or_repeated_counts_against_the_nodes() {
         let (recorder, now) = (LatencyRecorder::new(), Instant::now());
         let mut counts = LoadCounts { due: 10, acknowledged: 8, left_out: 1, resent: 5, ..LoadCounts::default() };
-        assert!(judge_load(&counts, &recorder).is_empty());
+        assert!(check_load(&counts, &recorder).is_empty());
         let [lost, unanswered, repeated] = [b"1", b"2", b"3"].map(|it| EnvelopeKey::of(it));
         for key in [lost, unanswered, repeated] {
             recorder.on_submitted(key, now);
@@ -351,6 +351,6 @@ mod tests {
             "1 envelopes are in the chain twice",
             "2 envelopes were refused, last trouble: BAD_REQUEST: why",
         ];
-        assert_eq!(judge_load(&counts, &recorder), expected);
+        assert_eq!(check_load(&counts, &recorder), expected);
     }
 }

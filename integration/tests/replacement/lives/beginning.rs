@@ -10,11 +10,11 @@ use integration::standalone::StandaloneFrontend;
 
 use super::plan::{Beginning, Oddity, Plan, With};
 use super::{Life, SHORT_LOG};
-use crate::door::Manner;
 use crate::levels::LEVEL;
 use crate::lies::LIES;
 use crate::misleading::Misleading;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
+use crate::proxy::Manner;
 use crate::rest::{REST_TIME, SHORT_REST};
 use crate::takeover;
 

@@ -11,21 +11,21 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::misleading::Misleading;
 
-/// How a node lies.
+/// How a node misbehaves.
 pub enum Manner {
-    /// It votes, and withholds its block signatures: those who collect them are turned away, and who fetch blocks as they do.
+    /// It votes but withholds its block signatures: it refuses frontends, and nodes that fetch blocks as frontends do.
     Withholds,
     /// It gives wrong blocks to other nodes that fetch some.
     Misleads(Arc<Misleading>),
 }
 
-/// Stands where the configuration says that the node is.
-pub struct Door {
+/// Listens at the node's address in the channel configuration.
+pub struct FaultyProxy {
     lies: Arc<AtomicU64>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Door {
+impl FaultyProxy {
     /// In front of the node that listens at `behind`.
     pub async fn put(at: u16, behind: u16, manner: Manner) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", at)).await.unwrap();
@@ -34,20 +34,20 @@ impl Door {
         let opening = async move {
             while let Ok((connection, _)) = listener.accept().await {
                 let (manner, count) = (Arc::clone(&manner), Arc::clone(&count));
-                // Whoever breaks off ends its own connection.
+                // An error ends only this connection.
                 tokio::spawn(async move { drop(let_in(connection, behind, &manner, &count).await) });
             }
         };
         Self { lies, _task: AbortOnDropHandle::new(tokio::spawn(opening)) }
     }
 
-    /// How often somebody was turned away, or was given a wrong answer.
+    /// How many connections were refused or given a wrong answer.
     pub fn lies(&self) -> u64 {
         self.lies.load(Ordering::Relaxed)
     }
 }
 
-/// The first record of a TLS connection names in the clear what is to be spoken.
+/// Routes by ALPN, which the first TLS record carries unencrypted.
 async fn let_in(mut visitor: TcpStream, behind: u16, manner: &Manner, lies: &Arc<AtomicU64>) -> anyhow::Result<()> {
     let mut record = vec![0; 5];
     visitor.read_exact(&mut record).await?;
