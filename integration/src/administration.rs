@@ -14,12 +14,10 @@ use prost::Message as _;
 
 use crate::client::{self, blocks};
 use crate::crypto_folder::CryptoFolder;
+use crate::crypto_folder::Person;
 use crate::dev_network::DevNetwork;
 use crate::material;
 use crate::site::{NodeId, wait_until};
-
-/// An MSP folder and its MSP ID.
-pub type Person = (PathBuf, &'static str);
 
 /// Makes, signs and sends updates.
 #[derive(Clone, Copy, Debug)]

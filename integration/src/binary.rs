@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 /// The `orderer-node` program.
 ///
@@ -76,4 +76,15 @@ fn profile_folder() -> anyhow::Result<PathBuf> {
     let folder = this.parent().context("a program is in a folder")?;
     let is_deps = folder.file_name().is_some_and(|name| name == "deps");
     Ok(if is_deps { folder.parent().unwrap_or(folder) } else { folder }.to_owned())
+}
+
+/// A program in the folder of the running one. Cargo does not build it.
+///
+/// # Errors
+/// It is not there.
+pub(crate) fn beside(name: &str) -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe().context("cannot find this program's own file")?;
+    let path = own.with_file_name(name);
+    ensure!(path.exists(), "{} is not there: build it first, with the profile of this program", path.display());
+    Ok(path)
 }

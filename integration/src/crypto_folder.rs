@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::administration::Person;
-use crate::material::{ORDERER_MSP_ID, PEER_MSP_ID};
+/// An MSP folder and its MSP ID.
+pub type Person = (PathBuf, &'static str);
 
 /// The folder that holds `ordererOrganizations` and `peerOrganizations`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,3 +81,8 @@ impl CryptoFolder {
 pub(crate) const ORDERER_DOMAIN: &str = "orderer.example.com";
 /// Domain of the organisation that has users.
 pub(crate) const PEER_DOMAIN: &str = "org1.example.com";
+
+/// The MSP of the organisation that runs the orderers.
+pub const ORDERER_MSP_ID: &str = "OrdererMSP";
+/// The MSP of the organisation that has users.
+pub const PEER_MSP_ID: &str = "Org1MSP";

@@ -15,6 +15,7 @@ use orderer_node::client::EnvelopeFactory;
 use prost::Message as _;
 
 use crate::crypto_folder::{CryptoFolder, ORDERER_DOMAIN, PEER_DOMAIN};
+pub use crate::crypto_folder::{ORDERER_MSP_ID, PEER_MSP_ID};
 
 /// Cutting rules of a test channel.
 #[derive(Clone, Debug)]
@@ -182,7 +183,3 @@ fn read(path: &Path) -> anyhow::Result<Bytes> {
 
 /// How many orderers there are keys for.
 pub const ORDERERS: u16 = 4;
-/// The MSP of the organisation that runs the orderers.
-pub const ORDERER_MSP_ID: &str = "OrdererMSP";
-/// The MSP of the organisation that has users.
-pub const PEER_MSP_ID: &str = "Org1MSP";

@@ -12,15 +12,16 @@ mod broadcast;
 mod connection;
 mod deliver;
 mod envelopes;
-mod lane;
 mod latency;
 mod limits;
 mod open_loop;
+mod seek;
 
 pub use broadcast::{Answer, BroadcastClient, Pending};
 pub use connection::{ClientError, Connection, Endpoint};
-pub use deliver::{Content, DeliverClient, Position, Seek};
+pub use deliver::DeliverClient;
 pub use envelopes::EnvelopeFactory;
 pub use latency::{EnvelopeKey, Latencies, LatencyRecorder, Unaccounted};
 pub use limits::{OUTSTANDING_MAX, STREAM_OUTSTANDING_MAX};
 pub use open_loop::{LoadCounts, LoadPlan, OpenLoop};
+pub use seek::{Content, Position, Seek};

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use orderer_node::dev::NetworkFile;
 use toml::Table;
 
-use super::network::program;
+use crate::binary;
 use crate::process::Process;
 
 /// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is `network`'s
@@ -22,13 +22,13 @@ pub(super) fn start(network: &Path, file: &mut NetworkFile) -> anyhow::Result<Ve
     let mut processes = Vec::new();
     for node in &mut file.nodes {
         serve_no_clients(&node.config).with_context(|| node.config.display().to_string())?;
-        let mut command = Command::new(program("orderer-node")?);
+        let mut command = Command::new(binary::beside("orderer-node")?);
         let process = Process::start(&node.name, command.arg("node").arg("--config").arg(&node.config), &node.log)?;
         node.pid = process.id();
         processes.push(process);
     }
     for frontend in &mut file.frontends {
-        let mut command = Command::new(program("frontend-shim")?);
+        let mut command = Command::new(binary::beside("frontend-shim")?);
         let process = Process::start(&frontend.name, command.arg("--config").arg(&frontend.config), &frontend.log)?;
         frontend.pid = process.id();
         processes.push(process);

@@ -5,6 +5,8 @@
 //! more than can be ordered. Here all nodes share one machine, and each signs every block: a node's share of the signatures is
 //! the machine's divided by the nodes. What can be ordered is measured with blocks so large that signing them is nothing.
 
+mod html;
+
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use super::machine::MachineFacts;
 use super::network::{DevProcess, NetworkPlan};
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use super::{html, signing, write_json, write_text};
+use super::{signing, write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -125,7 +127,7 @@ pub(super) async fn run(args: &LanArgs) -> anyhow::Result<bool> {
         write_json(&report, file)?;
     }
     if let Some(file) = &args.point.html {
-        write_text(&html::lan(&report), file)?;
+        write_text(&html::page(&report), file)?;
     }
     Ok(report.throughput.iter().all(|point| point.failures.is_empty()))
 }

@@ -10,8 +10,8 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::network::program;
 use super::read_json;
+use crate::binary;
 use crate::loadgen::{ProcessCost, Report};
 use crate::process::tail;
 
@@ -220,7 +220,7 @@ pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyh
     if file.exists() {
         std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
     }
-    let mut command = Command::new(program("loadgen")?);
+    let mut command = Command::new(binary::beside("loadgen")?);
     command.args(plan.arguments(target)).arg("--json").arg(&file);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     let running = command.spawn().context("cannot start loadgen")?;

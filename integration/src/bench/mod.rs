@@ -39,7 +39,6 @@ pub use args::{
 };
 pub use compare::{Comparison, Refusal, compare};
 pub use machine::MachineFacts;
-pub(crate) use network::program;
 pub use numbers::{Line, Spread};
 pub use table::{Circumstances, Conditions, Goal, Row, SCHEMA, TargetsTable, Unit};
 pub use yardsticks::Yardsticks;

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::args::{Place, WINDOW_USUAL};
 use super::bare;
 use super::load::Target;
+use crate::binary;
 use crate::ports::free_ports;
 use crate::process::{Process, tail};
 
@@ -66,7 +67,7 @@ impl DevProcess {
     pub(super) async fn start(plan: &NetworkPlan, place: &Place) -> anyhow::Result<Self> {
         let folder = temporary_folder(place)?;
         let port = free_ports(plan.nodes + plan.frontends)?;
-        let mut command = Command::new(program("orderer-node")?);
+        let mut command = Command::new(binary::beside("orderer-node")?);
         command.arg("dev").arg("--data").arg(folder.path().join("data")).args(["--log", "warn"]);
         for (name, value) in [
             ("--base-port", u32::from(port)),
@@ -197,17 +198,6 @@ pub(super) fn temporary_folder(place: &Place) -> anyhow::Result<TempDir> {
         None => builder.tempdir(),
     };
     made.context("cannot make a folder for a network; --dir names another place")
-}
-
-/// A program beside this one.
-///
-/// # Errors
-/// It is not there.
-pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find this program's own file")?;
-    let path = own.with_file_name(name);
-    ensure!(path.exists(), "{} is not there: build it first, with the profile of this program", path.display());
-    Ok(path)
 }
 
 async fn is_open(socket: &Path, channels: usize) -> bool {

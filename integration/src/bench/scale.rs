@@ -3,6 +3,8 @@
 //! Each curve comes with a straight line through its points: flat, or linear with a slope that is said. All processes are real
 //! and share this machine; what one of them waits for another is no processor time.
 
+mod html;
+
 use serde::{Deserialize, Serialize};
 
 use super::args::{PayloadKind, PointArgs, ScaleArgs, ScaleCurve};
@@ -14,7 +16,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::numbers::Line;
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use super::{html, write_json, write_text};
+use super::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,7 +82,7 @@ pub(super) async fn run(args: &ScaleArgs) -> anyhow::Result<bool> {
         write_json(&report, file)?;
     }
     if let Some(file) = &args.point.html {
-        write_text(&html::scale(&report), file)?;
+        write_text(&html::page(&report), file)?;
     }
     let mut points = report.curves.iter().flat_map(|curve| &curve.points);
     Ok(points.all(|point| point.failures.is_empty()))
@@ -221,7 +223,7 @@ fn text(report: &ScaleReport) -> String {
 }
 
 /// The slope for one more, or for a thousand more of what there are many of.
-pub(super) fn describe(line: Option<Line>, against: &str) -> String {
+fn describe(line: Option<Line>, against: &str) -> String {
     let Some(Line { slope, intercept, r_squared }) = line else { return "too few points for a line\n".to_owned() };
     let is_long = against == self::against(ScaleCurve::Ledger);
     let (slope, more) = if is_long { (1000.0 * slope, "1000 ") } else { (slope, "one of the ") };

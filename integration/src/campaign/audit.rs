@@ -52,7 +52,19 @@ impl Audit {
     /// What is not as it should be.
     pub(super) fn check(&self, outcome: &Outcome, watches: &[Watch]) -> anyhow::Result<()> {
         outcome.check_occurrences(&self.occurrences)?;
-        watches.iter().try_for_each(|watch| watch.check(self))
+        watches.iter().try_for_each(|watch| self.check_watch(watch))
+    }
+
+    /// Every block that a watching client received must be in the chain.
+    ///
+    /// # Errors
+    /// The first block that is not.
+    pub(crate) fn check_watch(&self, watch: &Watch) -> anyhow::Result<()> {
+        for (at, seen) in watch.traces().into_iter().enumerate() {
+            let (id, number, found) = (watch.id(), at + 1, self.traces.get(at).copied());
+            ensure!(found == Some(seen), "node {id} delivered block {number} as {seen:?}, it is {found:?}");
+        }
+        Ok(())
     }
 
     /// Blocks, without the genesis block.
@@ -63,11 +75,6 @@ impl Audit {
     /// Envelopes in them.
     pub(crate) fn envelopes(&self) -> usize {
         self.occurrences.values().sum()
-    }
-
-    /// Of a block, by its number.
-    pub(super) fn trace(&self, number: usize) -> Option<Trace> {
-        self.traces.get(number.checked_sub(1)?).copied()
     }
 
     async fn of_node(site: &Site, id: NodeId, height: u64) -> anyhow::Result<Self> {

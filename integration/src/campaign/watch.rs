@@ -3,11 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
 use orderer_node::client::{DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::audit::Audit;
 use super::trace::Trace;
 use crate::site::{NodeId, Site};
 
@@ -55,6 +53,11 @@ impl Watch {
         lock(&self.seen).len()
     }
 
+    /// The blocks that have come, from block 1 on.
+    pub(super) fn traces(&self) -> Vec<Trace> {
+        lock(&self.seen).iter().map(|seen| seen.trace).collect()
+    }
+
     /// How many came from this moment on.
     pub(super) fn count_since(&self, since: Instant) -> usize {
         lock(&self.seen).iter().rev().take_while(|seen| seen.at >= since).count()
@@ -67,23 +70,6 @@ impl Watch {
         arrivals.insert(0, from);
         arrivals.push(until);
         arrivals.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
-    }
-
-    /// Whatever came must be what is in the chain.
-    ///
-    /// # Errors
-    /// The first block that is not.
-    pub(crate) fn check(&self, audit: &Audit) -> anyhow::Result<()> {
-        for (at, seen) in lock(&self.seen).iter().enumerate() {
-            let (number, found) = (at + 1, audit.trace(at + 1));
-            let id = self.id;
-            ensure!(
-                found == Some(seen.trace),
-                "node {id} delivered block {number} as {:?}, it is {found:?}",
-                seen.trace
-            );
-        }
-        Ok(())
     }
 }
 

@@ -21,7 +21,7 @@ use super::messages::{
     ChaincodeSpec, CommitStatusRequest, CommitStatusResponse, EndorseResponse, EvaluateResponse, Proposal,
     ProposalRequest, SignedCommitStatusRequest, SignedProposal, SubmitRequest, SubmitResponse,
 };
-use crate::administration::Person;
+use crate::crypto_folder::Person;
 
 /// Calls one chaincode of one channel as somebody.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::peer_files::{configuration, write_builder};
 use super::{Chaincode, FabricNetwork, Gateway, output_of, run};
-use crate::administration::Person;
+use crate::crypto_folder::Person;
 use crate::process::{Process, read_log};
 use crate::site::{PATIENCE, wait_until};
 

@@ -9,7 +9,6 @@ use fabric_proto::ChannelId;
 use orderer_node::client::OUTSTANDING_MAX;
 
 use super::mix::Mix;
-use super::plan::Frontends;
 use super::timeline::Event;
 
 /// The whole command line: a load, or something else.
@@ -250,6 +249,30 @@ const SIZE_MAX: usize = 64 << 20;
 const OPAQUE_MAX: usize = 10 << 20;
 const STREAMS_MAX: usize = 10_000;
 const RAMP_MAX: u64 = 86_400;
+
+/// Which frontends are sent to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Frontends {
+    /// All of them.
+    All,
+    /// So many, in the order in which they are known.
+    First(NonZeroUsize),
+}
+
+impl FromStr for Frontends {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match (text, text.parse::<NonZeroUsize>()) {
+            ("all", _) => Ok(Self::All),
+            (_, Ok(count)) if count.get() <= FRONTENDS_MAX => Ok(Self::First(count)),
+            (_, Ok(_)) => Err(format!("more than {FRONTENDS_MAX}")),
+            _ => Err("neither `all` nor a number of frontends".to_owned()),
+        }
+    }
+}
+
+const FRONTENDS_MAX: usize = 1_000;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

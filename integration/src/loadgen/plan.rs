@@ -1,23 +1,13 @@
 //! What is to be done ([`Plan`]): the meaning of the arguments, apart from whom they are about.
 
 use std::num::NonZeroUsize;
-use std::str::FromStr;
 use std::time::Duration;
 
 use orderer_node::client::STREAM_OUTSTANDING_MAX;
 
-use super::args::LoadgenArgs;
+use super::args::{Frontends, LoadgenArgs};
 use super::mix::Mix;
 use super::timeline::Event;
-
-/// Which frontends are sent to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Frontends {
-    /// All of them.
-    All,
-    /// So many, in the order in which they are known.
-    First(NonZeroUsize),
-}
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,26 +186,12 @@ impl Frontends {
     }
 }
 
-impl FromStr for Frontends {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match (text, text.parse::<NonZeroUsize>()) {
-            ("all", _) => Ok(Self::All),
-            (_, Ok(count)) if count.get() <= FRONTENDS_MAX => Ok(Self::First(count)),
-            (_, Ok(_)) => Err(format!("more than {FRONTENDS_MAX}")),
-            _ => Err("neither `all` nor a number of frontends".to_owned()),
-        }
-    }
-}
-
 const ONE_FRONTEND: Frontends = Frontends::First(NonZeroUsize::MIN);
 /// What four frontends with one stream each together keep under way then, 200 envelopes, fills blocks of 100.
 const OUTSTANDING_USUAL: NonZeroUsize = NonZeroUsize::new(50).expect("not zero");
 /// Twenty blocks of 100: enough that a frontend of this process never waits for the nodes.
 const OUTSTANDING_DIRECT_USUAL: NonZeroUsize = NonZeroUsize::new(2000).expect("not zero");
 const SECONDS_USUAL: u64 = 10;
-const FRONTENDS_MAX: usize = 1_000;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

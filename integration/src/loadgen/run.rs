@@ -1,5 +1,7 @@
 //! One load from beginning to end.
 
+mod describe;
+
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -8,10 +10,10 @@ use indicatif::ProgressBar;
 use orderer_node::client::EnvelopeFactory;
 use tokio::time::sleep;
 
+use self::describe::rates;
 use super::args::LoadgenArgs;
 use super::chain::{Chain, Cutting};
 use super::checks::{check_counts, check_receivers};
-use super::describe::rates;
 use super::direct::DirectFrontends;
 use super::limits::{
     COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, PREPARED_PER_S, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE,
@@ -341,8 +343,8 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
+    use super::super::args::Frontends;
     use super::super::mix::Mix;
-    use super::super::plan::Frontends;
     use super::*;
 
     #[test]

@@ -46,7 +46,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
         reigns.seen().into_iter().map(|it| (it.clone(), network.site(it.leader as NodeId + 1))).collect();
     let audit = Audit::of(&network.nodes, &ids).await.context("the chains at the end")?;
     for watch in &watches {
-        watch.check(&audit).context("what a client was given")?;
+        audit.check_watch(watch).context("what a client was given")?;
     }
     let outcome = judge(args, &network.description, (&clients, &reports), (done, leaders, &audit));
     print!("{}", page::text(&outcome));

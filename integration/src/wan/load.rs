@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 
 use super::network::ClientSite;
-use crate::bench::program;
+use crate::binary;
 use crate::loadgen::Report;
 use crate::process::{Process, tail};
 
@@ -39,7 +39,7 @@ impl Load {
         if report.exists() {
             std::fs::remove_file(&report).with_context(|| format!("cannot remove {}", report.display()))?;
         }
-        let mut command = Command::new(program("loadgen")?);
+        let mut command = Command::new(binary::beside("loadgen")?);
         command.args(["--endpoint", &client.address, "--mspid", &client.msp_id, "--channel", &client.channel]);
         command.arg("--tls-ca").arg(&client.tls_ca).arg("--msp").arg(&client.msp_dir).arg("--json").arg(&report);
         for (name, value) in [

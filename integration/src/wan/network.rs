@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::args::SettingArgs;
 use super::layout::Layout;
-use crate::bench::program;
+use crate::binary;
 use crate::dev_network;
 use crate::ports::free_ports;
 use crate::process::{Process, tail};
@@ -115,7 +115,7 @@ impl WanNetwork {
         builder.prefix("wan-");
         let made = setting.dir.as_ref().map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir));
         let folder = made.context("cannot make a folder for a network; --dir names another place")?;
-        let mut command = Command::new(program("orderer-node")?);
+        let mut command = Command::new(binary::beside("orderer-node")?);
         command.arg("dev").arg("--data").arg(folder.path().join("data")).args(setting.arguments(layout, block)?);
         let mut process = Process::start("orderer-node dev", &mut command, &folder.path().join("dev.log"))?;
         let (description, since) = (folder.path().join("data/network.json"), Instant::now());
@@ -197,7 +197,7 @@ impl WanNetwork {
     /// It cannot be started.
     pub(super) fn restart(&mut self, id: NodeId) -> anyhow::Result<()> {
         let node = self.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
-        let mut command = Command::new(program("orderer-node")?);
+        let mut command = Command::new(binary::beside("orderer-node")?);
         command.arg("node").arg("--config").arg(&node.config);
         let process = Process::start(&node.name, &mut command, &node.log)?;
         self.restarted.insert(id, process);

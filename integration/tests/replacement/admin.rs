@@ -1,12 +1,7 @@
 //! An administrator: over plain HTTP, or with Fabric's `osnadmin` over mutual TLS.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::orderers::Orderers;
 
 /// What the participation API answers.
 pub struct Answer {
@@ -50,32 +45,4 @@ async fn ask(port: u16, head: &str, body: &[u8]) -> Answer {
     let end = received.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
     let status = std::str::from_utf8(&received[9..12]).unwrap().parse().unwrap();
     Answer { status, head: String::from_utf8_lossy(&received[..end]).into_owned(), body: received[end + 4..].to_vec() }
-}
-
-/// Fabric's tool.
-pub struct Osnadmin<'a> {
-    program: PathBuf,
-    orderers: &'a Orderers,
-}
-
-impl<'a> Osnadmin<'a> {
-    pub fn new(programs: &Path, orderers: &'a Orderers) -> Self {
-        Self { program: programs.join("osnadmin"), orderers }
-    }
-
-    /// What `osnadmin channel ...` prints about a node.
-    pub fn run(&self, id: u16, arguments: &[&str]) -> String {
-        let tls = self.orderers.keys.orderer(id.into()).join("tls");
-        let mut command = Command::new(&self.program);
-        command.arg("channel").args(arguments);
-        command
-            .args(["-o", &format!("127.0.0.1:{}", self.orderers.admin(id))])
-            .arg("--ca-file")
-            .arg(tls.join("ca.crt"));
-        command.arg("--client-cert").arg(tls.join("server.crt")).arg("--client-key").arg(tls.join("server.key"));
-        let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
-        said
-    }
 }

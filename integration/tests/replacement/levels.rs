@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use integration::administration::{self, Person};
+use integration::administration;
 use integration::binary::frontend_shim;
 use integration::client::broadcast;
+use integration::crypto_folder::Person;
 use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 use rcgen::{CertificateParams, DnType, DnValue, Issuer, KeyPair};

@@ -1,8 +1,38 @@
 //! Fabric's `osnadmin` over the participation API, with client certificates.
 
-use crate::admin::Osnadmin;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
 use crate::orderers::{CHANNEL, Orderers};
 use crate::release::{Fabric, Release};
+
+/// Fabric's tool.
+pub struct Osnadmin<'a> {
+    program: PathBuf,
+    orderers: &'a Orderers,
+}
+
+impl<'a> Osnadmin<'a> {
+    pub fn new(programs: &Path, orderers: &'a Orderers) -> Self {
+        Self { program: programs.join("osnadmin"), orderers }
+    }
+
+    /// What `osnadmin channel ...` prints about a node.
+    pub fn run(&self, id: u16, arguments: &[&str]) -> String {
+        let tls = self.orderers.keys.orderer(id.into()).join("tls");
+        let mut command = Command::new(&self.program);
+        command.arg("channel").args(arguments);
+        command
+            .args(["-o", &format!("127.0.0.1:{}", self.orderers.admin(id))])
+            .arg("--ca-file")
+            .arg(tls.join("ca.crt"));
+        command.arg("--client-cert").arg(tls.join("server.crt")).arg("--client-key").arg(tls.join("server.key"));
+        let output = command.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+        said
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn osnadmin_joins_lists_fetches_updates_and_removes() {

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, Status};
-use integration::administration::Person;
 use integration::client::answer;
+use integration::crypto_folder::Person;
 use integration::fabric::{Peer, Translator};
 use integration::material::ORDERERS;
 use integration::ports::free_ports;
@@ -14,8 +14,8 @@ use orderer_node::client::EnvelopeFactory;
 use prost::Message as _;
 use serde_json::Value;
 
-use crate::admin::Osnadmin;
 use crate::orderers::{CHANNEL, Orderers};
+use crate::osnadmin::Osnadmin;
 use crate::release::{Fabric, Release};
 
 pub struct Stage {

@@ -17,8 +17,9 @@ use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use prost::Message as _;
 
-use crate::admin::{Osnadmin, delete, get, join};
+use crate::admin::{delete, get, join};
 use crate::orderers::{CHANNEL, Orderers};
+use crate::osnadmin::Osnadmin;
 use crate::release::Fabric;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use prost_types::Timestamp;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 
-use super::deliver::Seek;
+use super::seek::Seek;
 
 /// Signs envelopes for one channel. Cloning is cheap.
 #[derive(Clone, Debug)]

@@ -3,6 +3,8 @@
 //! A slow service does not slow the load down, which avoids coordinated omission: latency counts from the moment an
 //! envelope was due, not from when there was room for it. Envelopes beyond the limits are skipped and counted.
 
+mod lane;
+
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,9 +15,9 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::lane::{Job, Lane};
 use super::connection::Endpoint;
 use super::envelopes::EnvelopeFactory;
-use super::lane::{Job, Lane};
 use super::latency::{EnvelopeKey, LatencyRecorder};
 use super::limits::{OUTSTANDING_MAX, SIGNED_AHEAD_MAX, STREAM_OUTSTANDING_MAX};
 
@@ -56,13 +58,13 @@ pub struct LoadCounts {
 }
 
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) recorder: Arc<LatencyRecorder>,
-    pub(super) due: AtomicU64,
-    pub(super) acknowledged: AtomicU64,
-    pub(super) refused: AtomicU64,
-    pub(super) left_out: AtomicU64,
-    pub(super) resent: AtomicU64,
+struct Shared {
+    recorder: Arc<LatencyRecorder>,
+    due: AtomicU64,
+    acknowledged: AtomicU64,
+    refused: AtomicU64,
+    left_out: AtomicU64,
+    resent: AtomicU64,
     trouble: Mutex<Option<String>>,
 }
 
@@ -119,7 +121,7 @@ impl OpenLoop {
 }
 
 impl Shared {
-    pub(super) fn on_trouble(&self, what: &dyn std::fmt::Display) {
+    fn on_trouble(&self, what: &dyn std::fmt::Display) {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_string());
     }
 

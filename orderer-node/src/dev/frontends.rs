@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::data_folder::{FrontendFiles, Material, write_whole};
 use super::network::NodePlan;
 use super::node_config::NodeAddressToml;
-use super::wan::Placement;
+use super::placement::Placement;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrontendPlan {

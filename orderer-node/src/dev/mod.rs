@@ -20,6 +20,7 @@ mod network_file;
 mod node_config;
 mod orderer_folders;
 mod ordering;
+mod placement;
 mod plan;
 mod scenario;
 #[cfg(test)]

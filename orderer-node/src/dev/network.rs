@@ -16,7 +16,7 @@ use frontend_shim::identity::local_msp::LocalMsp;
 use prost::Message as _;
 
 use super::orderer_folders::{OrdererFolders, first_certificate, folders_in};
-use super::wan::Placement;
+use super::placement::Placement;
 
 /// A channel and its consenters, all on this machine.
 pub(super) struct Network {

@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::data_folder::{Material, NodeFiles, write_whole};
 use super::network::NodePlan;
+use super::placement::Placement;
 use super::plan::VerificationOption;
-use super::wan::Placement;
 use crate::config::Config;
 
 /// The content of `node.toml`.

@@ -22,6 +22,7 @@ use self::matrix::{Matrix, OneWay};
 use self::relay::{Relay, Way};
 use super::frontends::FrontendPlan;
 use super::network::NodePlan;
+use super::placement::Placement;
 
 /// Where the processes of a network are.
 #[derive(Args, Clone, Debug, Default)]
@@ -52,17 +53,6 @@ pub enum JitterOption {
     /// Normal, with the deviations of the matrix; what would be below zero is zero.
     #[value(alias = "on")]
     Table,
-}
-
-/// The emulated site of one process, with the addresses by which it reaches the nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Placement {
-    /// The name of its site.
-    pub(super) site: Option<String>,
-    /// The relay to dial instead of a node's `host:port`.
-    pub(super) addresses: BTreeMap<String, String>,
-    /// The time a decision may take at these distances.
-    pub(super) decision_time_ms: Option<u64>,
 }
 
 /// The emulated links. Dropping this closes them.

@@ -12,11 +12,11 @@ use fabric_proto::common::Status;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
-use super::broadcast::{Answer, BroadcastClient};
-use super::connection::{ClientError, Endpoint};
-use super::latency::EnvelopeKey;
-use super::limits::{RECONNECT_PAUSE, STREAM_OUTSTANDING_MAX};
-use super::open_loop::Shared;
+use super::Shared;
+use crate::client::broadcast::{Answer, BroadcastClient};
+use crate::client::connection::{ClientError, Endpoint};
+use crate::client::latency::EnvelopeKey;
+use crate::client::limits::{RECONNECT_PAUSE, STREAM_OUTSTANDING_MAX};
 
 /// An envelope that is due.
 #[derive(Clone, Debug)]

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::matching::{ChannelTally, Tally};
-use super::mix::Mix;
-use super::plan::{Content, Pace, Signatures};
-use super::report::{ChannelRates, Conditions, Counts, Rates};
-use super::run::Load;
-use super::way::Way;
+use super::Load;
+use crate::loadgen::matching::{ChannelTally, Tally};
+use crate::loadgen::mix::Mix;
+use crate::loadgen::plan::{Content, Pace, Signatures};
+use crate::loadgen::report::{ChannelRates, Conditions, Counts, Rates};
+use crate::loadgen::way::Way;
 
 impl Load {
     pub(super) fn conditions(&self) -> Conditions {
