@@ -1,16 +1,16 @@
 //! A network that `orderer-node dev` runs: one process for a test, which starts and ends the nodes.
 
+pub(crate) mod launch;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::slice;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
-use fabric_proto::ChannelId;
+use anyhow::{Context as _, ensure};
 use nix::sys::signal::Signal;
-use orderer_node::client::EnvelopeFactory;
 use orderer_node::dev::NetworkFile;
 use tempfile::TempDir;
 use tokio::sync::OwnedMutexGuard;
@@ -19,10 +19,10 @@ use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
 use crate::network::{alone, temporary_folder};
-use crate::process::{Process, tail};
-use crate::site::{NodeAccess, NodeId, PATIENCE, POLL, Site};
+use crate::process::{Process, tail, wait_until_ready};
+use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
-/// Such a network. What its clients see of it is its [`Site`].
+/// A running `dev` network. It dereferences to its [`Site`].
 #[derive(Debug)]
 pub struct DevNetwork {
     site: Site,
@@ -49,22 +49,20 @@ impl DevNetwork {
         let alone = alone().await;
         let program = tokio::task::spawn_blocking(orderer_node).await??;
         let folder = temporary_folder()?;
-        let mut command = Command::new(program);
-        command.arg("dev").arg("--data").arg(folder.path().join("data")).args(arguments);
-        let mut process = Process::start("orderer-node dev", &mut command, &folder.path().join("dev.log"))?;
-        let file = wait_for_file(&mut process, &folder.path().join("data/network.json")).await?;
+        let mut process = launch::start(&program, folder.path(), arguments)?;
+        let file = launch::wait_for_file(&mut process, folder.path(), Instant::now() + PATIENCE).await?;
+        let file =
+            file.with_context(|| format!("no {}\n{}", launch::network_file(folder.path()).display(), process.log()))?;
         let site = site(&file)?;
-        let since = Instant::now();
+        let deadline = Instant::now() + PATIENCE;
         for id in site.ids() {
-            while !site.is_open(id).await {
-                ensure!(since.elapsed() < PATIENCE, "node {id} does not open the channel\n{}", process.log());
-                tokio::time::sleep(POLL).await;
-            }
+            let is_open = wait_until_ready(slice::from_mut(&mut process), deadline, || site.is_open(id)).await?;
+            ensure!(is_open, "node {id} does not open the channel\n{}", process.log());
         }
         Ok(Self { site, file, process: Some(process), folder, _alone: alone })
     }
 
-    /// What it has written down about itself.
+    /// The content of its `network.json`.
     #[must_use]
     pub const fn file(&self) -> &NetworkFile {
         &self.file
@@ -83,7 +81,7 @@ impl DevNetwork {
         FabricNetwork { crypto: CryptoFolder::at(&self.file.crypto), orderers, folder: self.folder().to_owned() }
     }
 
-    /// Asks it to stop, as Ctrl-C does, and gives what it said.
+    /// Asks it to stop, as Ctrl-C does, and returns its log.
     ///
     /// # Errors
     /// It does not stop, or says that something was wrong.
@@ -100,7 +98,7 @@ impl DevNetwork {
 
 impl Drop for DevNetwork {
     fn drop(&mut self) {
-        // Killed, it could not end its nodes.
+        // SIGTERM, because a killed `dev` could not stop its nodes.
         if let Some(process) = self.process.take() {
             let said = process.log();
             let ended = process.stop(Signal::SIGTERM, Duration::from_secs(20));
@@ -120,19 +118,7 @@ impl Drop for DevNetwork {
     }
 }
 
-async fn wait_for_file(process: &mut Process, path: &Path) -> anyhow::Result<NetworkFile> {
-    let since = Instant::now();
-    while !path.exists() {
-        if let Some(status) = process.ended()? {
-            bail!("orderer-node dev has ended: {status}\n{}", process.log());
-        }
-        ensure!(since.elapsed() < PATIENCE, "no {}\n{}", path.display(), process.log());
-        tokio::time::sleep(POLL).await;
-    }
-    NetworkFile::read(path)
-}
-
-/// The nodes as somebody outside sees them.
+/// The nodes as a client sees them.
 ///
 /// # Errors
 /// A file that is named cannot be read.
@@ -144,7 +130,7 @@ pub(crate) fn site(file: &NetworkFile) -> anyhow::Result<Site> {
     site_of(file, file.nodes.iter().zip(1..).map(access).collect())
 }
 
-/// The frontends of their own as somebody outside sees them, by their numbers.
+/// The standalone frontends as a client sees them, by their numbers.
 ///
 /// # Errors
 /// A file that is named cannot be read.
@@ -158,7 +144,7 @@ pub(crate) fn frontends(file: &NetworkFile) -> anyhow::Result<Site> {
 }
 
 fn site_of(file: &NetworkFile, access: BTreeMap<NodeId, NodeAccess>) -> anyhow::Result<Site> {
-    let user = EnvelopeFactory::load(ChannelId::new(&file.channel)?, &file.client.msp_dir, &file.client.msp_id)?;
+    let user = launch::user(file)?;
     let genesis = fs::read(&file.genesis).with_context(|| format!("cannot read {}", file.genesis.display()))?;
     Ok(Site { genesis: genesis.into(), user, access })
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 
 use crate::network::temporary_folder;
-use crate::site::POLL;
+use crate::process::POLL;
 
 /// A mounted file system. It is gone with this value.
 #[derive(Debug)]

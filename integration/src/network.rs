@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::slice;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use fabric_channel::GenesisProfile;
 use replica_host::settings::WrittenSettings;
 use tempfile::TempDir;
@@ -21,8 +21,8 @@ use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
-use crate::process::{Process, read_log, tail};
-use crate::site::{NodeAccess, NodeId, PATIENCE, POLL, Site};
+use crate::process::{Process, read_log, tail, wait_until_ready};
+use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
 #[derive(Debug)]
@@ -145,10 +145,8 @@ impl Network {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");
         }
-        let mut command = Command::new(program);
-        command.arg("node").arg("--config").arg(self.file(id, "node.toml"));
-        let process = Process::start(&format!("node {id}"), &mut command, &self.file(id, "node.log"))?;
-        self.nodes.insert(id, process);
+        let (config, log) = (self.file(id, "node.toml"), self.file(id, "node.log"));
+        self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, &config, &log)?);
         Ok(())
     }
 
@@ -263,17 +261,10 @@ impl Network {
     /// # Errors
     /// A node ends, or it takes too long.
     pub async fn wait_until_open(&mut self) -> anyhow::Result<()> {
-        let since = Instant::now();
-        for id in self.running() {
-            while !self.site.is_open(id).await {
-                if let Some(status) = self.nodes.get_mut(&id).map(Process::ended).transpose()?.flatten() {
-                    bail!("node {id} has ended: {status}\n{}", tail(&self.log(id), 20));
-                }
-                if since.elapsed() > PATIENCE {
-                    bail!("node {id} does not open the channel\n{}", tail(&self.log(id), 20));
-                }
-                tokio::time::sleep(POLL).await;
-            }
+        let deadline = Instant::now() + PATIENCE;
+        for (&id, process) in &mut self.nodes {
+            let is_open = wait_until_ready(slice::from_mut(process), deadline, || self.site.is_open(id)).await?;
+            ensure!(is_open, "node {id} does not open the channel\n{}", process.log_tail());
         }
         Ok(())
     }

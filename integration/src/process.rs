@@ -31,13 +31,23 @@ impl Process {
         Ok(Self { name: name.to_owned(), log: log.to_owned(), child })
     }
 
-    /// What it is called.
+    /// Starts `program` as `node --config FILE`.
+    pub(crate) fn start_node(name: &str, program: &Path, config: &Path, log: &Path) -> anyhow::Result<Self> {
+        Self::start(name, Command::new(program).arg("node").arg("--config").arg(config), log)
+    }
+
+    /// Starts `program` as a standalone frontend.
+    pub(crate) fn start_frontend(name: &str, program: &Path, config: &Path, log: &Path) -> anyhow::Result<Self> {
+        Self::start(name, Command::new(program).arg("--config").arg(config), log)
+    }
+
+    /// Its name in error messages.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its number in the system.
+    /// Its process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
@@ -62,7 +72,7 @@ impl Process {
         Ok(())
     }
 
-    /// SIGSTOP: its sockets stay open and nobody reads them.
+    /// SIGSTOP: its sockets stay open but are not read.
     ///
     /// # Errors
     /// It has ended.
@@ -107,9 +117,26 @@ impl Process {
     /// How it ended, if it has.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system call fails.
     pub fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
+    }
+
+    /// Checks that it has not exited.
+    ///
+    /// # Errors
+    /// It has; the text gives the exit status and the end of its log.
+    pub fn ensure_running(&mut self) -> anyhow::Result<()> {
+        match self.ended()? {
+            Some(status) => bail!("{} has ended: {status}\n{}", self.name, self.log_tail()),
+            None => Ok(()),
+        }
+    }
+
+    /// The last lines of its log, for an error message.
+    #[must_use]
+    pub fn log_tail(&self) -> String {
+        tail(&self.log(), LOG_TAIL_LINES)
     }
 
     /// Bytes of memory it has in use now.
@@ -137,7 +164,26 @@ impl Drop for Process {
     }
 }
 
-/// What a log holds; nothing if there is none.
+/// Polls `is_ready` until it holds (`true`) or the deadline has passed (`false`).
+///
+/// # Errors
+/// One of the processes exits first.
+pub(crate) async fn wait_until_ready<F: Future<Output = bool>>(
+    processes: &mut [Process],
+    deadline: Instant,
+    mut is_ready: impl FnMut() -> F,
+) -> anyhow::Result<bool> {
+    while !is_ready().await {
+        processes.iter_mut().try_for_each(Process::ensure_running)?;
+        if Instant::now() >= deadline {
+            return Ok(false);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(true)
+}
+
+/// The text of a log file; empty if there is none.
 #[must_use]
 pub fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
@@ -149,3 +195,7 @@ pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();
     all[all.len().saturating_sub(lines)..].join("\n")
 }
+
+/// The pause between two polls of a condition.
+pub(crate) const POLL: Duration = Duration::from_millis(50);
+const LOG_TAIL_LINES: usize = 20;

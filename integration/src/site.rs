@@ -11,6 +11,7 @@ use frontend_shim::process::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::operations::status::OrderingReport;
 
+use crate::process::POLL;
 use crate::verifier::Verifier;
 
 /// A node, by its id in the channel.
@@ -216,7 +217,6 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
 /// How long a test waits for what should take a second or two.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) const POLL: Duration = Duration::from_millis(50);
 /// Longer than an open cut waits to be cut by time.
 const QUIET_AFTER: Duration = Duration::from_millis(700);
 /// Longer than anything that a node does again and again when it waits for something.

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::Context as _;
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
@@ -71,9 +70,8 @@ impl StandaloneFrontend {
         if let Some(process) = self.process.take() {
             process.kill()?;
         }
-        let mut command = Command::new(program);
-        command.arg("--config").arg(self.file("frontend.toml"));
-        self.process = Some(Process::start("frontend-shim", &mut command, &self.file("frontend.log"))?);
+        let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));
+        self.process = Some(Process::start_frontend("frontend-shim", program, &config, &log)?);
         Ok(())
     }
 

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::Context as _;
 use orderer_node::dev::NetworkFile;
@@ -22,14 +21,13 @@ pub(super) fn start(network: &Path, file: &mut NetworkFile) -> anyhow::Result<Ve
     let mut processes = Vec::new();
     for node in &mut file.nodes {
         serve_no_clients(&node.config).with_context(|| node.config.display().to_string())?;
-        let mut command = Command::new(binary::beside("orderer-node")?);
-        let process = Process::start(&node.name, command.arg("node").arg("--config").arg(&node.config), &node.log)?;
+        let process = Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)?;
         node.pid = process.id();
         processes.push(process);
     }
     for frontend in &mut file.frontends {
-        let mut command = Command::new(binary::beside("frontend-shim")?);
-        let process = Process::start(&frontend.name, command.arg("--config").arg(&frontend.config), &frontend.log)?;
+        let program = binary::beside("frontend-shim")?;
+        let process = Process::start_frontend(&frontend.name, &program, &frontend.config, &frontend.log)?;
         frontend.pid = process.id();
         processes.push(process);
     }

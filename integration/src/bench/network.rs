@@ -1,41 +1,37 @@
 //! A network of `orderer-node dev` in a temporary folder, for as long as it is measured.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context as _, bail, ensure};
-use fabric_proto::ChannelId;
+use anyhow::{Context as _, ensure};
 use frontend_shim::process::status;
-use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::dev::{NetworkFile, VerificationOption};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
 
 use super::args::{Place, WINDOW_USUAL};
 use super::bare;
 use super::load::Target;
 use crate::binary;
+use crate::dev_network::launch::{self, OPEN_TIMEOUT};
 use crate::ports::free_ports;
-use crate::process::{Process, tail};
+use crate::process::{Process, wait_until_ready};
 
-/// What network to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NetworkPlan {
     pub(super) nodes: u16,
     pub(super) channels: u16,
-    /// Processes of their own; none means those embedded in the nodes.
+    /// Standalone frontends; zero means those embedded in the nodes.
     pub(super) frontends: u16,
     pub(super) block_envelopes_max: u32,
     /// Consensus instances that may be open at once.
     pub(super) window: u64,
     pub(super) verification: VerificationOption,
-    /// Nodes serve no clients. Whoever loads them is a frontend, or sends to one of those.
+    /// Nodes serve no clients. The load generator is a frontend, or sends to one.
     pub(super) is_bare: bool,
 }
 
-/// It. It ends when this is dropped.
+/// A running network. Dropping it stops it.
 pub(super) struct DevProcess {
     /// `dev`, or the nodes and frontends.
     processes: Vec<Process>,
@@ -57,6 +53,22 @@ impl NetworkPlan {
 
     /// The same with one frontend, a process of its own, that serves all clients.
     pub(super) const ONE_FRONTEND: Self = Self { frontends: 1, is_bare: true, ..Self::USUAL };
+
+    /// The options of `dev` for this network.
+    fn arguments(&self, port: u16) -> Vec<String> {
+        let options = [
+            ("--log", "warn".to_owned()),
+            ("--base-port", port.to_string()),
+            ("--nodes", self.nodes.to_string()),
+            ("--channels", self.channels.to_string()),
+            ("--frontends", self.frontends.to_string()),
+            ("--max-message-count", self.block_envelopes_max.to_string()),
+            ("--window", self.window.to_string()),
+            ("--batch-timeout", format!("{BLOCK_TIMEOUT_MS}ms")),
+            ("--verification", word(self.verification).to_owned()),
+        ];
+        options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
+    }
 }
 
 impl DevProcess {
@@ -67,71 +79,34 @@ impl DevProcess {
     pub(super) async fn start(plan: &NetworkPlan, place: &Place) -> anyhow::Result<Self> {
         let folder = temporary_folder(place)?;
         let port = free_ports(plan.nodes + plan.frontends)?;
-        let mut command = Command::new(binary::beside("orderer-node")?);
-        command.arg("dev").arg("--data").arg(folder.path().join("data")).args(["--log", "warn"]);
-        for (name, value) in [
-            ("--base-port", u32::from(port)),
-            ("--nodes", plan.nodes.into()),
-            ("--channels", plan.channels.into()),
-            ("--frontends", plan.frontends.into()),
-            ("--max-message-count", plan.block_envelopes_max),
-            ("--window", plan.window as u32),
-        ] {
-            command.arg(name).arg(value.to_string());
-        }
-        command.args(["--batch-timeout", &format!("{BLOCK_TIMEOUT_MS}ms"), "--verification", word(plan.verification)]);
-        let mut process = Process::start("orderer-node dev", &mut command, &folder.path().join("dev.log"))?;
-        let description = folder.path().join("data/network.json");
-        let since = Instant::now();
-        let file = loop {
-            if let Some(status) = process.ended()? {
-                bail!("orderer-node dev has ended: {status}\n{}", tail(&process.log(), LOG_LINES));
-            }
-            if description.exists() {
-                break NetworkFile::read(&description)?;
-            }
-            ensure!(since.elapsed() < PATIENCE, "no network yet\n{}", tail(&process.log(), LOG_LINES));
-            sleep(POLL).await;
-        };
+        let program = binary::beside("orderer-node")?;
+        let mut process = launch::start(&program, folder.path(), &plan.arguments(port))?;
+        let deadline = Instant::now() + OPEN_TIMEOUT;
+        let file = launch::wait_for_file(&mut process, folder.path(), deadline).await?;
+        let file = file.with_context(|| format!("no network yet\n{}", process.log_tail()))?;
+        let (sockets, nodes) = (launch::status_sockets(&file), file.nodes.len());
         let mut started = Self { processes: vec![process], file, folder };
-        let nodes = started.file.nodes.iter().map(|node| node.status_socket.clone());
-        let frontends = started.file.frontends.iter().map(|frontend| frontend.status_socket.clone());
-        let (nodes, frontends): (Vec<_>, Vec<_>) = (nodes.collect(), frontends.collect());
-        started.wait_until_open(nodes.iter().chain(&frontends), since).await?;
+        started.wait_until_open(&sockets, deadline).await?;
         if plan.is_bare {
             started.stop();
-            started.processes = bare::start(&description, &mut started.file)?;
-            started.wait_until_open(&frontends, Instant::now()).await?;
+            started.processes = bare::start(&launch::network_file(started.folder.path()), &mut started.file)?;
+            started.wait_until_open(&sockets[nodes..], Instant::now() + OPEN_TIMEOUT).await?;
         }
         Ok(started)
     }
 
-    async fn wait_until_open(
-        &mut self,
-        sockets: impl IntoIterator<Item = &PathBuf>,
-        since: Instant,
-    ) -> anyhow::Result<()> {
+    async fn wait_until_open(&mut self, sockets: &[PathBuf], deadline: Instant) -> anyhow::Result<()> {
+        let channels = self.file.channels.len();
         for socket in sockets {
-            while !is_open(socket, self.file.channels.len()).await {
-                for process in &mut self.processes {
-                    if let Some(status) = process.ended()? {
-                        bail!("{} has ended: {status}\n{}", process.name(), tail(&process.log(), LOG_LINES));
-                    }
-                }
-                ensure!(since.elapsed() < PATIENCE, "{} does not open its channels", socket.display());
-                sleep(POLL).await;
-            }
+            let is_open = || async move { launch::open_channels(socket).await == Some(channels) };
+            let is_open = wait_until_ready(&mut self.processes, deadline, is_open).await?;
+            ensure!(is_open, "{} does not open its channels", socket.display());
         }
         Ok(())
     }
 
-    /// In good order: `dev` could not end its nodes if it were killed.
     fn stop(&mut self) {
-        for process in self.processes.drain(..) {
-            if let Err(error) = process.stop(Signal::SIGTERM, STOP_PATIENCE) {
-                eprintln!("bench: {error:#}");
-            }
-        }
+        self.processes.drain(..).for_each(|process| launch::stop(process, "bench"));
     }
 
     /// Where files of a measurement may be put.
@@ -139,7 +114,7 @@ impl DevProcess {
         self.folder.path()
     }
 
-    /// For a load: the frontends of their own if there are any, otherwise the nodes.
+    /// For a load: the standalone frontends if there are any, otherwise the nodes.
     pub(super) fn target(&self) -> anyhow::Result<Target> {
         let NetworkFile { nodes, frontends, client, channels, .. } = &self.file;
         let first = nodes.first().context("a network without nodes")?;
@@ -149,7 +124,7 @@ impl DevProcess {
         };
         let of_nodes = nodes.iter().map(|node| (node.name.clone(), node.pid));
         Ok(Target {
-            network_file: Some(self.folder.path().join("data/network.json")),
+            network_file: Some(launch::network_file(self.folder.path())),
             endpoints,
             tls_ca: first.tls_ca.clone(),
             msp_dir: client.msp_dir.clone(),
@@ -167,8 +142,7 @@ impl DevProcess {
 
     /// A client of the first channel.
     pub(super) fn user(&self) -> anyhow::Result<EnvelopeFactory> {
-        let client = &self.file.client;
-        Ok(EnvelopeFactory::load(ChannelId::new(&self.file.channel)?, &client.msp_dir, &client.msp_id)?)
+        launch::user(&self.file)
     }
 
     /// How many blocks the first channel has at the first node.
@@ -191,18 +165,7 @@ impl Drop for DevProcess {
 /// # Errors
 /// It cannot be made.
 pub(super) fn temporary_folder(place: &Place) -> anyhow::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("bench-");
-    let made = match &place.dir {
-        Some(dir) => builder.tempdir_in(dir),
-        None => builder.tempdir(),
-    };
-    made.context("cannot make a folder for a network; --dir names another place")
-}
-
-async fn is_open(socket: &Path, channels: usize) -> bool {
-    let Ok(Ok(report)) = timeout(STATUS_PATIENCE, status::fetch(socket)).await else { return false };
-    report.channels.len() == channels && report.channels.iter().all(|channel| channel.state == "open")
+    launch::temporary_folder("bench-", place.dir.as_deref())
 }
 
 const fn word(verification: VerificationOption) -> &'static str {
@@ -214,9 +177,3 @@ const fn word(verification: VerificationOption) -> &'static str {
 
 /// Fabric's own samples take 2 s; in a measurement blocks are to be full, or the wait to be no part of it.
 pub(super) const BLOCK_TIMEOUT_MS: u64 = 500;
-const POLL: Duration = Duration::from_millis(50);
-/// Many channels or many nodes take long on few processors.
-const PATIENCE: Duration = Duration::from_secs(120);
-const STATUS_PATIENCE: Duration = Duration::from_secs(5);
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
-const LOG_LINES: usize = 20;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use tempfile::TempDir;
@@ -20,7 +20,7 @@ use crate::crypto_folder::CryptoFolder;
 use crate::fabric::{BlockSigners, FabricNetwork, cryptogen, raft_genesis};
 use crate::material::{self, Cutting, ORDERER_MSP_ID};
 use crate::ports::free_ports;
-use crate::process::{Process, tail};
+use crate::process::Process;
 
 /// What orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,15 +133,8 @@ impl StockOrderers {
         let since = Instant::now();
         for orderer in &mut self.orderers {
             while !orderer.log().contains(SERVING) {
-                if let Some(status) = orderer.ended()? {
-                    bail!("{} has ended: {status}\n{}", orderer.name(), tail(&orderer.log(), LOG_LINES));
-                }
-                ensure!(
-                    since.elapsed() < PATIENCE,
-                    "{} does not serve\n{}",
-                    orderer.name(),
-                    tail(&orderer.log(), LOG_LINES)
-                );
+                orderer.ensure_running()?;
+                ensure!(since.elapsed() < PATIENCE, "{} does not serve\n{}", orderer.name(), orderer.log_tail());
                 sleep(POLL).await;
             }
         }
@@ -266,7 +259,6 @@ const SERVING: &str = "Beginning to serve requests";
 const POLL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(60);
 const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-const LOG_LINES: usize = 20;
 
 #[cfg(test)]
 mod tests {

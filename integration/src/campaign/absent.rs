@@ -12,7 +12,8 @@ use super::watch::Watch;
 use crate::client::{Load, LoadPlan};
 use crate::material::Cutting;
 use crate::network::Network;
-use crate::site::{NodeId, POLL, wait_until};
+use crate::process::POLL;
+use crate::site::{NodeId, wait_until};
 
 /// What to do.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,8 @@ use prost::Message as _;
 use serde_json::Value;
 
 use crate::network::Network;
-use crate::site::{NodeId, PATIENCE, POLL, Site, section, wait_until};
+use crate::process::POLL;
+use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
 
 /// The regency that nodes are in, and who leads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

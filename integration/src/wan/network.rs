@@ -2,26 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::slice;
+use std::time::Instant;
 
-use anyhow::{Context as _, bail, ensure};
-use frontend_shim::process::status;
+use anyhow::{Context as _, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orderer_node::dev::NetworkFile;
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
 
 use super::args::SettingArgs;
 use super::layout::Layout;
 use crate::binary;
 use crate::dev_network;
+use crate::dev_network::launch::{self, OPEN_TIMEOUT};
 use crate::ports::free_ports;
-use crate::process::{Process, tail};
+use crate::process::{Process, wait_until_ready};
 use crate::site::{NodeId, Site};
 
-/// It. It ends when this is dropped.
+/// A running network. Dropping it stops it.
 pub(super) struct WanNetwork {
     process: Option<Process>,
     /// Nodes that were killed and started again.
@@ -49,7 +48,7 @@ pub(super) struct ClientSite {
     pub(super) channel: String,
 }
 
-/// Who leads since when.
+/// A regency with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reign {
     pub(super) regency: u64,
@@ -111,26 +110,18 @@ impl WanNetwork {
     /// # Errors
     /// It ends, or takes too long.
     pub(super) async fn start(setting: &SettingArgs, layout: &Layout, block: u32) -> anyhow::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("wan-");
-        let made = setting.dir.as_ref().map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir));
-        let folder = made.context("cannot make a folder for a network; --dir names another place")?;
-        let mut command = Command::new(binary::beside("orderer-node")?);
-        command.arg("dev").arg("--data").arg(folder.path().join("data")).args(setting.arguments(layout, block)?);
-        let mut process = Process::start("orderer-node dev", &mut command, &folder.path().join("dev.log"))?;
-        let (description, since) = (folder.path().join("data/network.json"), Instant::now());
-        while !description.exists() {
-            watch(&mut process, since)?;
-            sleep(POLL).await;
-        }
-        let file = NetworkFile::read(&description)?;
+        let folder = launch::temporary_folder("wan-", setting.dir.as_deref())?;
+        let program = binary::beside("orderer-node")?;
+        let mut process = launch::start(&program, folder.path(), &setting.arguments(layout, block)?)?;
+        let deadline = Instant::now() + OPEN_TIMEOUT;
+        let too_slow = |process: &Process| format!("the network does not open\n{}", process.log_tail());
+        let file = launch::wait_for_file(&mut process, folder.path(), deadline).await?;
+        let file = file.with_context(|| too_slow(&process))?;
         let (nodes, frontends) = (dev_network::site(&file)?, dev_network::frontends(&file)?);
-        let sockets = file.nodes.iter().map(|it| &it.status_socket);
-        for socket in sockets.chain(file.frontends.iter().map(|it| &it.status_socket)) {
-            while !is_open(socket).await {
-                watch(&mut process, since)?;
-                sleep(POLL).await;
-            }
+        for socket in &launch::status_sockets(&file) {
+            let is_open = || async move { launch::open_channels(socket).await.is_some_and(|count| count > 0) };
+            let is_open = wait_until_ready(slice::from_mut(&mut process), deadline, is_open).await?;
+            ensure!(is_open, too_slow(&process));
         }
         let description = setting.describe(layout, &file.ordering.to_string());
         let restarted = BTreeMap::new();
@@ -197,9 +188,7 @@ impl WanNetwork {
     /// It cannot be started.
     pub(super) fn restart(&mut self, id: NodeId) -> anyhow::Result<()> {
         let node = self.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
-        let mut command = Command::new(binary::beside("orderer-node")?);
-        command.arg("node").arg("--config").arg(&node.config);
-        let process = Process::start(&node.name, &mut command, &node.log)?;
+        let process = Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)?;
         self.restarted.insert(id, process);
         Ok(())
     }
@@ -208,29 +197,10 @@ impl WanNetwork {
 impl Drop for WanNetwork {
     fn drop(&mut self) {
         self.restarted.clear();
-        // Killed, it could not end its nodes.
-        if let Some(Err(error)) = self.process.take().map(|it| it.stop(Signal::SIGTERM, STOP_PATIENCE)) {
-            eprintln!("wan: {error:#}");
+        if let Some(process) = self.process.take() {
+            launch::stop(process, "wan");
         }
     }
 }
 
-fn watch(process: &mut Process, since: Instant) -> anyhow::Result<()> {
-    if let Some(status) = process.ended()? {
-        bail!("orderer-node dev has ended: {status}\n{}", tail(&process.log(), LOG_LINES));
-    }
-    ensure!(since.elapsed() < PATIENCE, "the network does not open\n{}", tail(&process.log(), LOG_LINES));
-    Ok(())
-}
-
-async fn is_open(socket: &Path) -> bool {
-    let Ok(Ok(report)) = timeout(STATUS_PATIENCE, status::fetch(socket)).await else { return false };
-    !report.channels.is_empty() && report.channels.iter().all(|channel| channel.state == "open")
-}
-
 const BLOCK_TIMEOUT: &str = "500ms";
-const POLL: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(120);
-const STATUS_PATIENCE: Duration = Duration::from_secs(5);
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
-const LOG_LINES: usize = 20;

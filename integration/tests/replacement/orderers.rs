@@ -285,10 +285,8 @@ impl Orderers {
 
     async fn serves_after(&mut self, id: u16, since: Instant, before: usize) {
         while self.processes[&id].log().matches(SERVING).count() == before {
-            if let Some(status) = self.processes.get_mut(&id).unwrap().ended().unwrap() {
-                panic!("orderer {id} has ended: {status}\n{}", tail(&self.processes[&id].log(), 20));
-            }
-            assert!(since.elapsed() < PATIENCE, "{}", tail(&self.processes[&id].log(), 20));
+            self.processes.get_mut(&id).unwrap().ensure_running().unwrap();
+            assert!(since.elapsed() < PATIENCE, "{}", self.processes[&id].log_tail());
             tokio::time::sleep(POLL).await;
         }
     }
@@ -308,11 +306,7 @@ impl Orderers {
 
     /// No node has ended by itself.
     pub fn assert_all_run(&mut self) {
-        for (id, process) in &mut self.processes {
-            if let Some(status) = process.ended().unwrap() {
-                panic!("orderer {id} has ended: {status}\n{}", tail(&process.log(), 20));
-            }
-        }
+        self.processes.values_mut().try_for_each(Process::ensure_running).unwrap();
     }
 
     /// SIGKILL, and a new start.
@@ -435,7 +429,7 @@ impl Orderers {
         let is_config = |block: &Vec<u8>| fabric_proto::block::is_config(Block::decode(&block[..]).unwrap().entries());
         for id in 1..=ORDERERS {
             while !self.blocks(id).await.unwrap_or_default().iter().skip(1).any(is_config) {
-                assert!(since.elapsed() < PATIENCE, "orderer {id}: {}", tail(&self.processes[&id].log(), 20));
+                assert!(since.elapsed() < PATIENCE, "orderer {id}: {}", self.processes[&id].log_tail());
                 tokio::time::sleep(POLL).await;
             }
         }
