@@ -1,20 +1,17 @@
 //! Keys that real Fabric tools made, and genesis blocks over them for whatever ports are free.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use fabric_channel::{
-    ApplicationOrganizationProfile, BatchSize, BftOptions, ConsenterProfile, GenesisCapabilities, GenesisProfile,
-    MspMaterial, OrdererOrganizationProfile,
-};
+use fabric_channel::GenesisProfile;
 use fabric_proto::ChannelId;
 use orderer_node::client::EnvelopeFactory;
+use orderer_node::dev::channel_profile;
 use prost::Message as _;
 
-use crate::crypto_folder::{CryptoFolder, ORDERER_DOMAIN, PEER_DOMAIN};
+use crate::crypto_folder::CryptoFolder;
 pub use crate::crypto_folder::{ORDERER_MSP_ID, PEER_MSP_ID};
 
 /// Cutting rules of a test channel.
@@ -113,31 +110,11 @@ pub fn profile_with(
     cutting: &Cutting,
     ids: &[u16],
 ) -> anyhow::Result<GenesisProfile> {
-    let orderers = keys.join("ordererOrganizations").join(ORDERER_DOMAIN);
-    let peers = keys.join("peerOrganizations").join(PEER_DOMAIN);
-    let keys = CryptoFolder::at(keys);
-    Ok(GenesisProfile {
-        channel_id: ChannelId::new(channel)?,
-        capabilities: GenesisCapabilities::default(),
-        orderer_organizations: vec![OrdererOrganizationProfile {
-            name: "OrdererOrg".to_owned(),
-            msp: material(&orderers, ORDERER_DOMAIN, ORDERER_MSP_ID)?,
-            endpoints: ids.iter().map(|id| format!("127.0.0.1:{}", port + id - 1)).collect(),
-        }],
-        application_organizations: vec![ApplicationOrganizationProfile {
-            name: "Org1".to_owned(),
-            msp: material(&peers, PEER_DOMAIN, PEER_MSP_ID)?,
-            anchor_peers: Vec::new(),
-        }],
-        consenters: ids.iter().map(|&id| consenter(&keys, u32::from(id), port + id - 1)).collect::<Result<_, _>>()?,
-        batch_size: BatchSize {
-            max_message_count: cutting.message_count_max,
-            absolute_max_bytes: 10 << 20,
-            preferred_max_bytes: cutting.block_bytes_preferred,
-        },
-        batch_timeout: cutting.timeout,
-        options: BftOptions::default(),
-    })
+    let mut profile = channel_profile(keys, ChannelId::new(channel)?, ids, |id| port + id - 1)?;
+    profile.batch_size.max_message_count = cutting.message_count_max;
+    profile.batch_size.preferred_max_bytes = cutting.block_bytes_preferred;
+    profile.batch_timeout = cutting.timeout;
+    Ok(profile)
 }
 
 /// The genesis block of a profile.
@@ -148,37 +125,6 @@ pub fn genesis_block(profile: &GenesisProfile) -> anyhow::Result<Bytes> {
     // Equal profiles give equal blocks: nothing of a test depends on when it runs.
     let block = profile.block(1_750_000_000, [7; 24]).context("the keys do not make a channel")?;
     Ok(block.encode_to_vec().into())
-}
-
-fn consenter(keys: &CryptoFolder, id: u32, port: u16) -> anyhow::Result<ConsenterProfile> {
-    let folder = keys.orderer(id);
-    let tls = read(&folder.join("tls/server.crt"))?;
-    let identity = fs::read_dir(folder.join("msp/signcerts"))?.next().context("no certificate in signcerts")??;
-    Ok(ConsenterProfile {
-        id,
-        host: "127.0.0.1".to_owned(),
-        port,
-        msp_id: ORDERER_MSP_ID.to_owned(),
-        identity_pem: read(&identity.path())?,
-        client_tls_cert_pem: tls.clone(),
-        server_tls_cert_pem: tls,
-    })
-}
-
-fn material(organisation: &Path, domain: &str, msp_id: &str) -> anyhow::Result<MspMaterial> {
-    let msp = organisation.join("msp");
-    let root = read(&msp.join(format!("cacerts/ca.{domain}-cert.pem")))?;
-    Ok(MspMaterial {
-        msp_id: msp_id.to_owned(),
-        root_certs: vec![root.clone()],
-        tls_root_certs: vec![read(&msp.join(format!("tlscacerts/tlsca.{domain}-cert.pem")))?],
-        node_ou_certifier: Some(root),
-        ..MspMaterial::default()
-    })
-}
-
-fn read(path: &Path) -> anyhow::Result<Bytes> {
-    Ok(fs::read(path).with_context(|| format!("cannot read {}", path.display()))?.into())
 }
 
 /// How many orderers there are keys for.

@@ -11,9 +11,9 @@ use frontend_shim::process::config::Settings;
 use replica_host::settings::GroupSettings;
 use serde::Serialize;
 
-use super::data_folder::{FrontendFiles, Material, write_whole};
+use super::data_folder::{FrontendFiles, Material};
 use super::network::NodePlan;
-use super::node_config::NodeAddressToml;
+use super::node_config::{MspToml, NodeAddressToml, write_toml};
 use super::placement::Placement;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,12 +76,6 @@ struct CertificateToml {
 }
 
 #[derive(Serialize)]
-struct MspToml<'a> {
-    dir: PathBuf,
-    id: &'a str,
-}
-
-#[derive(Serialize)]
 struct ListenToml {
     tcp: SocketAddr,
     tls: CertificateToml,
@@ -114,10 +108,7 @@ pub(super) fn write(
         channel: material.all_genesis().map(|genesis| ChannelToml { genesis }).collect(),
         node: NodeAddressToml::of(&frontend.placement),
     };
-    let text = toml::to_string(&content).with_context(|| format!("cannot write {}", files.config.display()))?;
-    write_whole(&files.config, format!("{NOTICE}{text}").as_bytes())?;
+    write_toml(&files.config, &content)?;
     Settings::load(&files.config)?;
     Ok(())
 }
-
-const NOTICE: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";

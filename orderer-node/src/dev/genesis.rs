@@ -58,31 +58,12 @@ impl ChannelPlan {
     /// # Errors
     /// A file that cannot be read, or keys that do not make a channel.
     pub(super) fn genesis(&self, crypto: &Path) -> anyhow::Result<Vec<u8>> {
-        let orderers = crypto.join("ordererOrganizations").join(ORDERER_DOMAIN);
-        let peers = crypto.join("peerOrganizations").join(PEER_DOMAIN);
-        let profile = GenesisProfile {
-            channel_id: self.channel.clone(),
-            capabilities: GenesisCapabilities::default(),
-            orderer_organizations: vec![OrdererOrganizationProfile {
-                name: "OrdererOrg".to_owned(),
-                msp: material(&orderers, ORDERER_DOMAIN, ORDERER_MSP_ID)?,
-                endpoints: (1..=self.nodes).map(|id| format!("{HOST}:{}", self.port(id))).collect(),
-            }],
-            application_organizations: vec![ApplicationOrganizationProfile {
-                name: "Org1".to_owned(),
-                msp: material(&peers, PEER_DOMAIN, PEER_MSP_ID)?,
-                anchor_peers: Vec::new(),
-            }],
-            consenters: (1..=self.nodes).map(|id| self.consenter(id, &orderers)).collect::<Result<_, _>>()?,
-            batch_size: BatchSize {
-                max_message_count: self.message_count_max,
-                absolute_max_bytes: ENVELOPE_BYTES_MAX,
-                preferred_max_bytes: BLOCK_BYTES_PREFERRED,
-            },
-            batch_timeout: self.batch_timeout,
-            // The shorter of the two intervals cuts a block, so both get the same value.
-            options: BftOptions { request_batch_max_interval: self.batch_timeout, ..BftOptions::default() },
-        };
+        let ids: Vec<u16> = (1..=self.nodes).collect();
+        let mut profile = channel_profile(crypto, self.channel.clone(), &ids, |id| self.port(id))?;
+        profile.batch_size.max_message_count = self.message_count_max;
+        profile.batch_timeout = self.batch_timeout;
+        // The shorter of the two intervals cuts a block, so both get the same value.
+        profile.options.request_batch_max_interval = self.batch_timeout;
         let created = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut nonce = [0; 24];
         aws_lc_rs::rand::fill(&mut nonce).context("the system has no randomness")?;
@@ -90,21 +71,60 @@ impl ChannelPlan {
             profile.block(i64::try_from(created.as_secs())?, nonce).context("the keys do not make a channel")?;
         Ok(block.encode_to_vec())
     }
+}
 
-    fn consenter(&self, id: u16, organisation: &Path) -> anyhow::Result<ConsenterProfile> {
-        let name = format!("o{id}.{ORDERER_DOMAIN}");
-        let folder = organisation.join("orderers").join(&name);
-        let tls = read(&folder.join("tls/server.crt"))?;
-        Ok(ConsenterProfile {
-            id: id.into(),
-            host: HOST.to_owned(),
-            port: self.port(id),
-            msp_id: ORDERER_MSP_ID.to_owned(),
-            identity_pem: read(&folder.join(format!("msp/signcerts/{name}-cert.pem")))?,
-            client_tls_cert_pem: tls.clone(),
-            server_tls_cert_pem: tls,
-        })
-    }
+/// The profile of a BFT channel over the keys in `crypto`, a folder as [`make_keys`](super::make_keys) writes it.
+///
+/// The orderers in `ids` are its consenters; each listens on loopback at `port(id)`. Blocks are cut as in Fabric's
+/// sample configuration.
+///
+/// # Errors
+/// A certificate cannot be read.
+pub fn channel_profile(
+    crypto: &Path,
+    channel_id: ChannelId,
+    ids: &[u16],
+    port: impl Fn(u16) -> u16,
+) -> anyhow::Result<GenesisProfile> {
+    let orderers = crypto.join("ordererOrganizations").join(ORDERER_DOMAIN);
+    let peers = crypto.join("peerOrganizations").join(PEER_DOMAIN);
+    Ok(GenesisProfile {
+        channel_id,
+        capabilities: GenesisCapabilities::default(),
+        orderer_organizations: vec![OrdererOrganizationProfile {
+            name: "OrdererOrg".to_owned(),
+            msp: material(&orderers, ORDERER_DOMAIN, ORDERER_MSP_ID)?,
+            endpoints: ids.iter().map(|&id| format!("{HOST}:{}", port(id))).collect(),
+        }],
+        application_organizations: vec![ApplicationOrganizationProfile {
+            name: "Org1".to_owned(),
+            msp: material(&peers, PEER_DOMAIN, PEER_MSP_ID)?,
+            anchor_peers: Vec::new(),
+        }],
+        consenters: ids.iter().map(|&id| consenter(id, port(id), &orderers)).collect::<Result<_, _>>()?,
+        batch_size: BatchSize {
+            max_message_count: MESSAGE_COUNT_MAX,
+            absolute_max_bytes: ENVELOPE_BYTES_MAX,
+            preferred_max_bytes: BLOCK_BYTES_PREFERRED,
+        },
+        batch_timeout: BATCH_TIMEOUT,
+        options: BftOptions::default(),
+    })
+}
+
+fn consenter(id: u16, port: u16, organisation: &Path) -> anyhow::Result<ConsenterProfile> {
+    let name = format!("o{id}.{ORDERER_DOMAIN}");
+    let folder = organisation.join("orderers").join(&name);
+    let tls = read(&folder.join("tls/server.crt"))?;
+    Ok(ConsenterProfile {
+        id: id.into(),
+        host: HOST.to_owned(),
+        port,
+        msp_id: ORDERER_MSP_ID.to_owned(),
+        identity_pem: read(&folder.join(format!("msp/signcerts/{name}-cert.pem")))?,
+        client_tls_cert_pem: tls.clone(),
+        server_tls_cert_pem: tls,
+    })
 }
 
 /// What configtxgen takes from the MSP folder of an organisation.
@@ -127,5 +147,7 @@ fn read(path: &Path) -> anyhow::Result<Bytes> {
 
 const HOST: &str = "127.0.0.1";
 /// Fabric's sample values.
+const MESSAGE_COUNT_MAX: u32 = 500;
+const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const ENVELOPE_BYTES_MAX: u32 = 10 * 1024 * 1024;
 const BLOCK_BYTES_PREFERRED: u32 = 2 * 1024 * 1024;

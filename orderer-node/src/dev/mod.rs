@@ -41,6 +41,7 @@ use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
 use display::Display;
 use fleet::Fleet;
 use frontends::FrontendPlan;
+pub use genesis::channel_profile;
 use network::{Network, NodePlan};
 pub use network_file::{ChannelEntry, ClientEntry, FrontendEntry, NetworkFile, NodeEntry};
 pub use ordering::{FaultModelOption, OrderingOptions};

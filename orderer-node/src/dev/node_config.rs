@@ -38,9 +38,9 @@ struct OrderingToml<'a> {
 }
 
 #[derive(Serialize)]
-struct MspToml<'a> {
-    dir: PathBuf,
-    id: &'a str,
+pub(super) struct MspToml<'a> {
+    pub(super) dir: PathBuf,
+    pub(super) id: &'a str,
 }
 
 #[derive(Serialize)]
@@ -94,10 +94,15 @@ pub(super) fn write(
         sockets: SocketsToml { broadcast: &files.broadcast_socket, status: &files.status_socket },
         node: NodeAddressToml::of(&node.placement),
     };
-    let text = toml::to_string(&content).with_context(|| format!("cannot write {}", files.config.display()))?;
-    write_whole(&files.config, format!("{NOTICE}{text}").as_bytes())?;
+    write_toml(&files.config, &content)?;
     Config::load(&files.config)?;
     Ok(())
+}
+
+/// Writes the configuration file of a node or frontend, under a notice that it is generated.
+pub(super) fn write_toml(path: &Path, content: &impl Serialize) -> anyhow::Result<()> {
+    let text = toml::to_string(content).with_context(|| format!("cannot write {}", path.display()))?;
+    write_whole(path, format!("{NOTICE}{text}").as_bytes())
 }
 
 const NOTICE: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";
