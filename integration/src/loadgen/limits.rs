@@ -11,9 +11,6 @@ pub(super) const PREPARED_PER_S: u64 = 10_000;
 /// Envelopes that have come to their end and are remembered, to recognise one that is delivered again.
 pub(super) const SETTLED_REMEMBERED_MAX: usize = 500_000;
 
-/// Longest latency that is told apart from longer ones.
-pub(super) const LATENCY_MAX: Duration = Duration::from_secs(600);
-
 /// Envelopes that are due on one stream and not sent yet. What falls due beyond is left out and counted.
 pub(super) const STREAM_DUE_MAX: usize = 16_384;
 

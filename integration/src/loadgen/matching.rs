@@ -7,8 +7,10 @@ use std::collections::VecDeque;
 use std::collections::hash_map::{Entry, HashMap};
 use std::time::{Duration, Instant};
 
+use orderer_node::client::LatencyHistogram;
+
 use super::key::{Key, KeyHash};
-use super::percentiles::{LatencyHistogram, LatencyPoint, Percentiles};
+use super::percentiles::{LatencyPoint, Percentiles, distribution};
 
 /// Place of a way to send among all of them: a Broadcast stream, or one to a frontend in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -114,9 +116,9 @@ impl Matching {
             settled_max,
             window: Window::default(),
             tally: Tally::default(),
-            acknowledgement: LatencyHistogram::new(),
-            delivery: LatencyHistogram::new(),
-            tick: LatencyHistogram::new(),
+            acknowledgement: LatencyHistogram::default(),
+            delivery: LatencyHistogram::default(),
+            tick: LatencyHistogram::default(),
             channels: vec![ChannelTally::default(); channels],
         }
     }
@@ -235,17 +237,17 @@ impl Matching {
 
     /// From due to SUCCESS, of what was due within the window.
     pub(super) fn acknowledgement(&self) -> Percentiles {
-        self.acknowledgement.percentiles()
+        Percentiles::of(&self.acknowledgement)
     }
 
     /// From due to delivered, of what was due within the window.
     pub(super) fn delivery(&self) -> Percentiles {
-        self.delivery.percentiles()
+        Percentiles::of(&self.delivery)
     }
 
     /// How that is distributed.
     pub(super) fn delivery_distribution(&self) -> Vec<LatencyPoint> {
-        self.delivery.distribution()
+        distribution(&self.delivery)
     }
 
     fn on_delivered(&mut self, key: Key, at: Instant) -> Option<LaneIndex> {
@@ -484,9 +486,9 @@ mod tests {
         for (number, took) in [(1, 10), (2, 20)] {
             matching.on_sent(key(number), LANE, start);
             matching.on_block(CHANNEL, [key(number)], start + ms(took));
-            let (tally, latencies) = matching.end_tick(LatencyHistogram::new());
+            let (tally, latencies) = matching.end_tick(LatencyHistogram::default());
             assert_eq!((tally.delivered, tally.blocks), (u64::from(number), u64::from(number)));
-            let found = latencies.percentiles();
+            let found = Percentiles::of(&latencies);
             assert!(found.count == 1 && (found.max_ms - took as f64).abs() < 0.1, "{found:?}");
         }
     }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use orderer_node::client::LatencyHistogram;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::args::NamedProcess;
-use super::percentiles::LatencyHistogram;
+use super::percentiles::Percentiles;
 use super::sampler::Sampler;
 use super::shared::Shared;
 
@@ -45,9 +46,9 @@ async fn run(shared: Arc<Shared>, mut sampler: Sampler, every: Duration, stop: C
             () = stop.cancelled() => true,
         };
         // Made before the lock is taken.
-        let next = LatencyHistogram::new();
+        let next = LatencyHistogram::default();
         let (tally, latencies) = shared.matching().end_tick(next);
-        let (at_s, latencies, processes) = (shared.elapsed_s(), latencies.percentiles(), sampler.sample());
+        let (at_s, latencies, processes) = (shared.elapsed_s(), Percentiles::of(&latencies), sampler.sample());
         shared.timeline().on_tick(at_s, &tally, &latencies, processes);
         if is_last {
             return;

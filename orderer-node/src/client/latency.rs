@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use hdrhistogram::Histogram;
 use sha2::{Digest as _, Sha256};
 
-use super::limits::{DELIVERED_REMEMBERED_MAX, LATENCY_MAX};
+use super::histogram::{Latencies, LatencyHistogram};
+use super::limits::DELIVERED_REMEMBERED_MAX;
 
 /// Identifies an envelope in a block: the SHA-256 of its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,25 +25,6 @@ impl EnvelopeKey {
 /// Matches submissions with deliveries. Senders and receivers share one recorder.
 #[derive(Debug)]
 pub struct LatencyRecorder(Mutex<Record>);
-
-/// Latencies of the envelopes delivered so far, counted from their due times.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Latencies {
-    /// The number of envelopes measured.
-    pub count: u64,
-    /// The median.
-    pub p50: Duration,
-    /// The 90th percentile.
-    pub p90: Duration,
-    /// The 99th percentile.
-    pub p99: Duration,
-    /// The 99.9th percentile.
-    pub p999: Duration,
-    /// The highest latency.
-    pub max: Duration,
-    /// The arithmetic mean.
-    pub mean: Duration,
-}
 
 /// Envelopes that were not delivered exactly once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,7 +44,7 @@ struct Record {
     /// The keys of `delivered`, oldest first.
     delivered_order: VecDeque<EnvelopeKey>,
     repeated: u64,
-    histogram_us: Histogram<u64>,
+    histogram: LatencyHistogram,
 }
 
 #[derive(Debug)]
@@ -82,14 +63,12 @@ impl LatencyRecorder {
     /// An empty recorder.
     #[must_use]
     pub fn new() -> Self {
-        let max_us = LATENCY_MAX.as_micros() as u64;
-        let histogram_us = Histogram::new_with_bounds(1, max_us, 3).expect("the bounds are in order");
         Self(Mutex::new(Record {
             underway: HashMap::new(),
             delivered: HashSet::new(),
             delivered_order: VecDeque::new(),
             repeated: 0,
-            histogram_us,
+            histogram: LatencyHistogram::default(),
         }))
     }
 
@@ -121,7 +100,7 @@ impl LatencyRecorder {
             return None;
         };
         let latency = at.saturating_duration_since(underway.remove().due);
-        record.histogram_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
+        record.histogram.record(latency);
         record.remember(key);
         Some(latency)
     }
@@ -143,23 +122,12 @@ impl LatencyRecorder {
     /// The latencies so far.
     #[must_use]
     pub fn latencies(&self) -> Latencies {
-        let record = self.record();
-        let histogram = &record.histogram_us;
-        let at = |quantile| Duration::from_micros(histogram.value_at_quantile(quantile));
-        Latencies {
-            count: histogram.len(),
-            p50: at(0.5),
-            p90: at(0.9),
-            p99: at(0.99),
-            p999: at(0.999),
-            max: Duration::from_micros(histogram.max()),
-            mean: Duration::from_micros(histogram.mean() as u64),
-        }
+        self.record().histogram.latencies()
     }
 
     /// Discards the latencies so far, as after a warm-up. Envelopes in flight stay tracked.
     pub fn reset_latencies(&self) {
-        self.record().histogram_us.reset();
+        self.record().histogram.reset();
     }
 
     fn record(&self) -> std::sync::MutexGuard<'_, Record> {

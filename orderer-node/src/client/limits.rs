@@ -21,4 +21,4 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The upper bound of a latency histogram; longer latencies count as this.
-pub(super) const LATENCY_MAX: Duration = Duration::from_secs(600);
+pub const LATENCY_MAX: Duration = Duration::from_secs(600);
