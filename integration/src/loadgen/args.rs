@@ -8,8 +8,8 @@ use clap::{Args, Parser, Subcommand};
 use fabric_proto::ChannelId;
 use orderer_node::client::OUTSTANDING_MAX;
 
+use super::metrics::timeline::Event;
 use super::mix::Mix;
-use super::timeline::Event;
 
 /// The whole command line: a load, or something else.
 #[derive(Clone, Debug, Parser)]

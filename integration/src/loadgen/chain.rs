@@ -11,20 +11,20 @@ use super::limits::QUESTION_TIMEOUT;
 
 /// Where a chain ends, and what its genesis block says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Chain {
+pub(crate) struct Chain {
     /// Number of the next block.
-    pub(super) height: u64,
+    pub(crate) height: u64,
     /// Hash of the last one's header.
-    pub(super) tip: [u8; 32],
+    pub(crate) tip: [u8; 32],
     /// Cutting rules, if the genesis block can be read.
-    pub(super) cutting: Option<Cutting>,
+    pub(crate) cutting: Option<Cutting>,
 }
 
 /// When a block is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Cutting {
-    pub(super) message_count_max: u32,
-    pub(super) timeout: Duration,
+pub(crate) struct Cutting {
+    pub(crate) message_count_max: u32,
+    pub(crate) timeout: Duration,
 }
 
 impl Chain {
@@ -32,7 +32,7 @@ impl Chain {
     ///
     /// # Errors
     /// What the last one says, if none does.
-    pub(super) async fn ask_any(endpoints: &[Endpoint], factory: &EnvelopeFactory) -> anyhow::Result<Self> {
+    pub(crate) async fn ask_any(endpoints: &[Endpoint], factory: &EnvelopeFactory) -> anyhow::Result<Self> {
         let mut failed = anyhow!("nobody to ask");
         for endpoint in endpoints {
             let connected = endpoint.connect().await.map_err(anyhow::Error::from);
@@ -60,7 +60,7 @@ impl Chain {
 
 impl Cutting {
     /// As a configuration says.
-    pub(super) fn of(config: &ChannelConfig) -> Self {
+    pub(crate) fn of(config: &ChannelConfig) -> Self {
         Self { message_count_max: config.batch_size().max_message_count, timeout: config.batch_timeout() }
     }
 }

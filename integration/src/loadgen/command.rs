@@ -5,10 +5,10 @@ use std::path::Path;
 use anyhow::Context as _;
 
 use super::args::LoadgenArgs;
+use super::metrics::timeline::csv;
 use super::report::Report;
-use super::report_text::table_of_rates;
+use super::report::text::table_of_rates;
 use super::run::Load;
-use super::timeline::csv;
 
 /// Loads an ordering service, prints what came out, and gives it. What should not be is among its failures.
 ///

@@ -9,11 +9,11 @@ use sha2::{Digest as _, Sha256};
 
 /// What an envelope is recognised by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Key(u128);
+pub(crate) struct Key(u128);
 
 impl Key {
     /// The key of any envelope.
-    pub(super) fn of(envelope: &[u8]) -> Self {
+    pub(crate) fn of(envelope: &[u8]) -> Self {
         let digest = Sha256::digest(envelope);
         let mut half = [0; 16];
         half.copy_from_slice(&digest[..16]);
@@ -21,17 +21,17 @@ impl Key {
     }
 
     /// The key of an envelope with this number, of this channel.
-    pub(super) const fn of_number(number: u64, channel: u16) -> Self {
+    pub(crate) const fn of_number(number: u64, channel: u16) -> Self {
         Self((channel as u128) << 64 | number as u128)
     }
 }
 
 /// Hashes keys for the tables of this process.
-pub(super) type KeyHash = BuildHasherDefault<KeyHasher>;
+pub(crate) type KeyHash = BuildHasherDefault<KeyHasher>;
 
 /// One multiplication: see the head of the file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct KeyHasher(u64);
+pub(crate) struct KeyHasher(u64);
 
 impl Hasher for KeyHasher {
     fn finish(&self) -> u64 {

@@ -17,7 +17,7 @@ pub struct Mix {
 
 /// What an envelope is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A new one as it should be.
     Signed,
     /// A new one that should be refused.
@@ -31,7 +31,7 @@ impl Mix {
     pub const PLAIN: Self = Self { signed: 100, unsigned: 0, duplicate: 0 };
 
     /// What the envelope with this number is: of every hundred in a row exactly the shares, well mixed.
-    pub(super) const fn kind_of(&self, number: u64) -> Kind {
+    pub(crate) const fn kind_of(&self, number: u64) -> Kind {
         let place = (number % 100 * STRIDE % 100) as u8;
         if place < self.signed {
             Kind::Signed

@@ -6,8 +6,8 @@ use std::time::Duration;
 use orderer_node::client::STREAM_OUTSTANDING_MAX;
 
 use super::args::{Frontends, LoadgenArgs};
+use super::metrics::timeline::Event;
 use super::mix::Mix;
-use super::timeline::Event;
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,17 @@
 //! What came out, and under which conditions.
 
+pub(crate) mod page;
+pub(crate) mod text;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::metrics::percentiles::{LatencyPoint, Percentiles};
+use super::metrics::stages::ProcessStages;
+use super::metrics::timeline::{Event, Tick};
+use super::metrics::usage::{Memory, mib};
 use super::mix::Mix;
-use super::percentiles::{LatencyPoint, Percentiles};
-use super::stages::ProcessStages;
-use super::timeline::{Event, Tick};
-use super::usage::Memory;
 
 /// Everything that is said about one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -212,19 +215,15 @@ pub struct Machine {
 
 impl Report {
     /// Microseconds of processor time for each envelope, on average over the nodes and frontends that ran.
-    pub(super) fn node_cost(&self) -> Option<f64> {
+    pub(crate) fn node_cost(&self) -> Option<f64> {
         let costs: Vec<f64> = self.nodes.iter().filter_map(|node| node.cpu_us_per_envelope).collect();
         (!costs.is_empty()).then(|| costs.iter().sum::<f64>() / costs.len() as f64)
     }
 }
 
 impl ProcessCost {
-    pub(super) fn set_memory(&mut self, memory: Memory) {
+    pub(crate) fn set_memory(&mut self, memory: Memory) {
         self.resident_mib = mib(memory.resident_bytes);
         self.resident_max_mib = mib(memory.resident_bytes_max);
     }
-}
-
-pub(super) fn mib(bytes: u64) -> f64 {
-    bytes as f64 / f64::from(1 << 20)
 }

@@ -1,6 +1,9 @@
 //! One load from beginning to end.
 
+mod checks;
 mod describe;
+mod snapshot;
+mod ticker;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -10,44 +13,44 @@ use indicatif::ProgressBar;
 use orderer_node::client::EnvelopeFactory;
 use tokio::time::sleep;
 
+use self::checks::{check_counts, check_receivers};
 use self::describe::rates;
+use self::snapshot::{Measured, Snapshot, check_processes};
+use self::ticker::Ticker;
 use super::args::LoadgenArgs;
 use super::chain::{Chain, Cutting};
-use super::checks::{check_counts, check_receivers};
-use super::direct::DirectFrontends;
+use super::envelopes::opaque::OpaqueMaker;
+use super::envelopes::replay::Replay;
+use super::envelopes::source::{Source, Sources};
+use super::envelopes::stock::{Maker, Stock};
 use super::limits::{
     COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, PREPARED_PER_S, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE,
     WATCH_INTERVAL,
 };
-use super::matching::Tally;
-use super::opaque::OpaqueMaker;
-use super::pacer::Schedule;
+use super::metrics::matching::Tally;
+use super::metrics::stages::StageSnapshot;
+use super::metrics::usage;
 use super::plan::{ArgsError, Content, Extent, Pace, Plan, Signatures};
 use super::progress::Progress;
-use super::replay::Replay;
 use super::report::{Machine, Report};
-use super::shared::{Common, Shared};
-use super::snapshot::{Measured, Snapshot, check_processes};
-use super::source::{Source, Sources};
-use super::stages::StageSnapshot;
-use super::stock::{Maker, Stock};
+use super::streams::direct::DirectFrontends;
+use super::streams::pacer::Schedule;
+use super::streams::shared::{Common, Shared};
+use super::streams::way::{Lanes, Way};
 use super::target::{Inside, Target};
-use super::ticker::Ticker;
-use super::usage;
-use super::way::{Lanes, Way};
 
 /// Everything that is known before the first envelope is sent.
-pub(super) struct Load {
-    pub(super) plan: Plan,
-    pub(super) target: Target,
-    pub(super) way: Way,
+pub(crate) struct Load {
+    pub(crate) plan: Plan,
+    pub(crate) target: Target,
+    pub(crate) way: Way,
     /// Of each channel that is received by Deliver.
     chains: Vec<Chain>,
     /// Of the first channel, if its genesis block can be read.
-    pub(super) cutting: Option<Cutting>,
+    pub(crate) cutting: Option<Cutting>,
     load_average_before: Option<f64>,
     progress: Progress,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Load {
@@ -55,7 +58,7 @@ impl Load {
     ///
     /// # Errors
     /// A file is not what it should be, or nobody answers.
-    pub(super) async fn prepare(args: &LoadgenArgs) -> anyhow::Result<Self> {
+    pub(crate) async fn prepare(args: &LoadgenArgs) -> anyhow::Result<Self> {
         let (mut plan, target) = (args.plan()?, Target::resolve(args)?);
         check_processes(&target.processes)?;
         let load_average_before = usage::load_average().ok();
@@ -109,7 +112,7 @@ impl Load {
     ///
     /// # Errors
     /// The system does not say what this process has used.
-    pub(super) async fn run(&self) -> anyhow::Result<Report> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Report> {
         let Self { plan, target, shared, .. } = self;
         let (endpoints, factories) = (&target.endpoints, &target.factories);
         let mut receivers = self.way.start_receivers(plan, &self.chains, endpoints, factories, shared);

@@ -1,17 +1,16 @@
 //! `loadgen sign`: envelopes signed beforehand, on all processors, into a file.
 
+use anyhow::Context as _;
+use fabric_proto::ChannelId;
 use orderer_node::client::EnvelopeFactory;
 use orderer_node::dev::NetworkFile;
 
-use anyhow::Context as _;
-use fabric_proto::ChannelId;
-
 use super::args::SignArgs;
+use super::envelopes::replay;
+use super::envelopes::stock::{Maker, Stock};
 use super::limits::SIGNED_AT_ONCE;
 use super::plan::{ArgsError, Signatures};
 use super::progress::Progress;
-use super::replay;
-use super::stock::{Maker, Stock};
 
 /// Writes the file and says so.
 ///

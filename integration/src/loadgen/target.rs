@@ -17,46 +17,46 @@ use replica_host::tls::identity::TlsIdentity;
 use serde::Deserialize;
 
 use super::args::{LoadgenArgs, NamedProcess};
+use super::metrics::stages::StatusSocket;
 use super::plan::ArgsError;
-use super::stages::StatusSocket;
 
 /// An ordering service.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(crate) struct Target {
     /// Each serves Broadcast and Deliver.
-    pub(super) endpoints: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
     /// For each channel one that signs as a client of it; at least one.
-    pub(super) factories: Vec<EnvelopeFactory>,
+    pub(crate) factories: Vec<EnvelopeFactory>,
     /// Whose processor time is measured.
-    pub(super) processes: Vec<NamedProcess>,
+    pub(crate) processes: Vec<NamedProcess>,
     /// Where those of them that have one say what they do.
-    pub(super) status_sockets: Vec<StatusSocket>,
-    pub(super) background: Background,
+    pub(crate) status_sockets: Vec<StatusSocket>,
+    pub(crate) background: Background,
 }
 
 /// What cannot be seen through Fabric's interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Background {
+pub(crate) struct Background {
     /// What orders.
-    pub(super) orderer: String,
+    pub(crate) orderer: String,
     /// How many nodes, if known.
-    pub(super) nodes: Option<usize>,
+    pub(crate) nodes: Option<usize>,
     /// Who checks which signatures.
-    pub(super) verification: String,
+    pub(crate) verification: String,
     /// What is on the disk when.
-    pub(super) durability: String,
+    pub(crate) durability: String,
     /// How many consensus instances may be open at once.
-    pub(super) instances_open_max: Option<u64>,
+    pub(crate) instances_open_max: Option<u64>,
 }
 
 /// What a frontend inside this process needs.
-pub(super) struct Inside {
+pub(crate) struct Inside {
     /// Genesis blocks of the channels, in their order.
-    pub(super) genesis: Vec<Bytes>,
+    pub(crate) genesis: Vec<Bytes>,
     /// A certificate that the nodes let in as a frontend's.
-    pub(super) identity: TlsIdentity,
+    pub(crate) identity: TlsIdentity,
     /// What the nodes share.
-    pub(super) settings: GroupSettings,
+    pub(crate) settings: GroupSettings,
 }
 
 /// What a network.json may say besides.
@@ -102,7 +102,7 @@ impl Target {
     ///
     /// # Errors
     /// Nobody is named, or a file is not what it should be.
-    pub(super) fn resolve(args: &LoadgenArgs) -> anyhow::Result<Self> {
+    pub(crate) fn resolve(args: &LoadgenArgs) -> anyhow::Result<Self> {
         let mut target = match &args.network {
             Some(file) => Self::from_network(file, &args.channels).with_context(|| file.display().to_string())?,
             None => Self::from_endpoints(args)?,
@@ -112,7 +112,7 @@ impl Target {
     }
 
     /// The channels, in their order.
-    pub(super) fn channels(&self) -> impl Iterator<Item = &ChannelId> {
+    pub(crate) fn channels(&self) -> impl Iterator<Item = &ChannelId> {
         self.factories.iter().map(EnvelopeFactory::channel)
     }
 
@@ -184,7 +184,7 @@ impl Inside {
     ///
     /// # Errors
     /// A node verifies signatures, which envelopes of this kind do not have, or a file is not what it should be.
-    pub(super) fn from_network(file: &Path, named: &[ChannelId]) -> anyhow::Result<Self> {
+    pub(crate) fn from_network(file: &Path, named: &[ChannelId]) -> anyhow::Result<Self> {
         let network = NetworkFile::read(file)?;
         let mut identity = None;
         for NodeEntry { name, config: path, .. } in &network.nodes {

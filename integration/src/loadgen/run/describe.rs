@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::Load;
-use crate::loadgen::matching::{ChannelTally, Tally};
+use crate::loadgen::metrics::matching::{ChannelTally, Tally};
 use crate::loadgen::mix::Mix;
 use crate::loadgen::plan::{Content, Pace, Signatures};
 use crate::loadgen::report::{ChannelRates, Conditions, Counts, Rates};
-use crate::loadgen::way::Way;
+use crate::loadgen::streams::way::Way;
 
 impl Load {
     pub(super) fn conditions(&self) -> Conditions {

@@ -11,20 +11,20 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dues::Dues;
-use super::limits::RECONNECT_PAUSE;
-use super::matching::LaneIndex;
 use super::shared::{Picked, Shared};
-use super::source::Prepared;
+use crate::loadgen::envelopes::source::Prepared;
+use crate::loadgen::limits::RECONNECT_PAUSE;
+use crate::loadgen::metrics::matching::LaneIndex;
 
-pub(super) struct Lane {
-    pub(super) index: LaneIndex,
+pub(crate) struct Lane {
+    pub(crate) index: LaneIndex,
     /// Place of the frontend among those sent to.
-    pub(super) frontend: usize,
-    pub(super) endpoint: Endpoint,
-    pub(super) dues: Dues,
+    pub(crate) frontend: usize,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) dues: Dues,
     /// To the lane that sends what should be refused.
-    pub(super) stray: Option<mpsc::Sender<Instant>>,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) stray: Option<mpsc::Sender<Instant>>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// An envelope that could not be given to its stream, and so was not sent.
@@ -49,7 +49,7 @@ struct Asked {
 
 impl Lane {
     /// Runs until nothing more is to be sent and everything sent is answered.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut unsent = None;
         while let Some(client) = self.connect().await {
             let (asked, asking) = mpsc::channel(STREAM_OUTSTANDING_MAX);

@@ -12,11 +12,11 @@ use fabric_proto::common::{ChannelHeader, Header, HeaderType, Payload};
 use fabric_proto::{ChannelId, canonical};
 use prost::Message as _;
 
-use super::key::Key;
+use crate::loadgen::key::Key;
 
 /// Makes them for one channel.
 #[derive(Debug)]
-pub(super) struct OpaqueMaker {
+pub(crate) struct OpaqueMaker {
     template: Vec<u8>,
     /// Where the number is in it.
     number_at: usize,
@@ -29,7 +29,7 @@ pub(super) struct OpaqueMaker {
 /// The channel's name leaves no room.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("--opaque {asked}: an envelope of channel {channel} has {least} bytes at least")]
-pub(super) struct TooSmall {
+pub(crate) struct TooSmall {
     asked: usize,
     channel: ChannelId,
     least: usize,
@@ -40,7 +40,7 @@ impl OpaqueMaker {
     ///
     /// # Errors
     /// [`TooSmall`].
-    pub(super) fn new(channel: &ChannelId, index: u16, envelope_bytes: usize) -> Result<Self, TooSmall> {
+    pub(crate) fn new(channel: &ChannelId, index: u16, envelope_bytes: usize) -> Result<Self, TooSmall> {
         let least = encode(channel, NUMBER_BYTES, 1).len();
         // Where a length begins to take a byte more, no data gives the exact size; a longer signature does.
         let shapes = (1..=SIGNATURE_BYTES_MAX).flat_map(|signature| {
@@ -57,7 +57,7 @@ impl OpaqueMaker {
     }
 
     /// The next one.
-    pub(super) fn make(&self) -> (Key, Bytes) {
+    pub(crate) fn make(&self) -> (Key, Bytes) {
         let number = self.first.wrapping_add(self.made.fetch_add(1, Relaxed));
         let mut envelope = self.template.clone();
         envelope[self.number_at..][..NUMBER_BYTES].copy_from_slice(&number.to_be_bytes());
@@ -65,17 +65,17 @@ impl OpaqueMaker {
     }
 
     /// What an envelope from a block is recognised by, whoever made it.
-    pub(super) fn key_of(&self, envelope: &[u8]) -> Key {
+    pub(crate) fn key_of(&self, envelope: &[u8]) -> Key {
         self.number_of(envelope).map_or_else(|| Key::of(envelope), |number| Key::of_number(number, self.channel))
     }
 
     /// Bytes of each.
-    pub(super) fn envelope_bytes(&self) -> usize {
+    pub(crate) fn envelope_bytes(&self) -> usize {
         self.template.len()
     }
 
     /// How many were made.
-    pub(super) fn made(&self) -> u64 {
+    pub(crate) fn made(&self) -> u64 {
         self.made.load(Relaxed)
     }
 

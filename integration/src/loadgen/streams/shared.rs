@@ -11,26 +11,26 @@ use fabric_proto::common::Status;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::limits::SETTLED_REMEMBERED_MAX;
-use super::matching::{LaneIndex, Matching};
-use super::mix::{Kind, Mix};
 use super::quota::Quota;
-use super::source::{Prepared, Recent, Sources};
-use super::timeline::{Event, Timeline};
+use crate::loadgen::envelopes::source::{Prepared, Recent, Sources};
+use crate::loadgen::limits::SETTLED_REMEMBERED_MAX;
+use crate::loadgen::metrics::matching::{LaneIndex, Matching};
+use crate::loadgen::metrics::timeline::{Event, Timeline};
+use crate::loadgen::mix::{Kind, Mix};
 
 /// What all streams of one load share.
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) sources: Sources,
-    pub(super) quota: Quota,
+pub(crate) struct Shared {
+    pub(crate) sources: Sources,
+    pub(crate) quota: Quota,
     /// Nothing more is to be sent.
-    pub(super) stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
     /// Fell due and left out, because too many were on their way.
-    pub(super) left_out: AtomicU64,
+    pub(crate) left_out: AtomicU64,
     /// How often a stream or a receiver was opened again.
-    pub(super) reopened: AtomicU64,
+    pub(crate) reopened: AtomicU64,
     /// When the load began.
-    pub(super) began: Instant,
+    pub(crate) began: Instant,
     mix: Mix,
     picked: AtomicU64,
     recent: Mutex<Recent>,
@@ -45,20 +45,20 @@ pub(super) struct Shared {
 }
 
 /// What all streams of one load have in common from the start.
-pub(super) struct Common {
-    pub(super) sources: Sources,
-    pub(super) mix: Mix,
-    pub(super) frontends: usize,
+pub(crate) struct Common {
+    pub(crate) sources: Sources,
+    pub(crate) mix: Mix,
+    pub(crate) frontends: usize,
     /// Ways to send.
-    pub(super) lanes: usize,
+    pub(crate) lanes: usize,
     /// Free places of each in the beginning.
-    pub(super) places: usize,
+    pub(crate) places: usize,
     /// What is to be marked in the time line.
-    pub(super) events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// What a lane is to send.
-pub(super) enum Picked {
+pub(crate) enum Picked {
     /// A new one.
     New(Prepared),
     /// An old one again.
@@ -68,7 +68,7 @@ pub(super) enum Picked {
 }
 
 impl Shared {
-    pub(super) fn new(common: Common) -> Arc<Self> {
+    pub(crate) fn new(common: Common) -> Arc<Self> {
         Arc::new(Self {
             matching: Mutex::new(Matching::new(SETTLED_REMEMBERED_MAX, common.sources.channels())),
             sources: common.sources,
@@ -88,21 +88,21 @@ impl Shared {
         })
     }
 
-    pub(super) fn matching(&self) -> MutexGuard<'_, Matching> {
+    pub(crate) fn matching(&self) -> MutexGuard<'_, Matching> {
         locked(&self.matching)
     }
 
-    pub(super) fn timeline(&self) -> MutexGuard<'_, Timeline> {
+    pub(crate) fn timeline(&self) -> MutexGuard<'_, Timeline> {
         locked(&self.timeline)
     }
 
     /// Seconds since the load began.
-    pub(super) fn elapsed_s(&self) -> f64 {
+    pub(crate) fn elapsed_s(&self) -> f64 {
         self.began.elapsed().as_secs_f64()
     }
 
     /// What is to be sent next to a frontend, as the mix says; nothing if there is no more.
-    pub(super) fn pick(&self, frontend: usize) -> Option<Picked> {
+    pub(crate) fn pick(&self, frontend: usize) -> Option<Picked> {
         match self.mix.kind_of(self.picked.fetch_add(1, Relaxed)) {
             Kind::Unsigned => return Some(Picked::Unsigned),
             Kind::Duplicate => {
@@ -116,48 +116,48 @@ impl Shared {
     }
 
     /// A frontend has been given an envelope, which may now be sent again.
-    pub(super) fn on_given(&self, frontend: usize, prepared: &Prepared) {
+    pub(crate) fn on_given(&self, frontend: usize, prepared: &Prepared) {
         if self.mix.duplicate > 0 {
             locked(&self.recent).on_sent(frontend, prepared.clone());
         }
     }
 
     /// The free places of a lane.
-    pub(super) fn places(&self, lane: LaneIndex) -> &Semaphore {
+    pub(crate) fn places(&self, lane: LaneIndex) -> &Semaphore {
         &self.places[lane.0]
     }
 
     /// These lanes have a free place more, each once for every time it is named.
-    pub(super) fn free(&self, lanes: impl IntoIterator<Item = LaneIndex>) {
+    pub(crate) fn free(&self, lanes: impl IntoIterator<Item = LaneIndex>) {
         for lane in lanes {
             self.places(lane).add_permits(1);
         }
     }
 
     /// An envelope was answered with another status than SUCCESS.
-    pub(super) fn on_refusal(&self, status: Status, info: &str) {
+    pub(crate) fn on_refusal(&self, status: Status, info: &str) {
         *locked(&self.refusals).entry(status.as_str_name()).or_default() += 1;
         self.on_trouble(&format_args!("{}: {info}", status.as_str_name()));
     }
 
     /// How many were answered with which status.
-    pub(super) fn refusals(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
         locked(&self.refusals).iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
     }
 
     /// A stream has ended and is opened again.
-    pub(super) fn on_reopened(&self, what: &str, why: &dyn Display) {
+    pub(crate) fn on_reopened(&self, what: &str, why: &dyn Display) {
         self.reopened.fetch_add(1, Relaxed);
         self.timeline().on_event(self.elapsed_s(), format!("{what} opened again: {why}"));
     }
 
     /// Takes note of the last thing that went wrong.
-    pub(super) fn on_trouble(&self, what: &dyn Display) {
+    pub(crate) fn on_trouble(&self, what: &dyn Display) {
         *locked(&self.trouble) = Some(what.to_string());
     }
 
     /// The last thing that went wrong.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         locked(&self.trouble).clone()
     }
 }

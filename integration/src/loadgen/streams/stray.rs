@@ -10,18 +10,18 @@ use fabric_proto::common::Status;
 use orderer_node::client::{BroadcastClient, Connection, Endpoint};
 use tokio::sync::mpsc;
 
-use super::limits::RECONNECT_PAUSE;
-use super::matching::LaneIndex;
 use super::shared::Shared;
-use super::stock::Maker;
+use crate::loadgen::envelopes::stock::Maker;
+use crate::loadgen::limits::RECONNECT_PAUSE;
+use crate::loadgen::metrics::matching::LaneIndex;
 
-pub(super) struct Stray {
-    pub(super) index: LaneIndex,
-    pub(super) endpoint: Endpoint,
+pub(crate) struct Stray {
+    pub(crate) index: LaneIndex,
+    pub(crate) endpoint: Endpoint,
     /// Of one channel each, taken in turn.
-    pub(super) makers: Vec<Maker>,
-    pub(super) dues: mpsc::Receiver<Instant>,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) makers: Vec<Maker>,
+    pub(crate) dues: mpsc::Receiver<Instant>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// A connection, and a stream on it unless the last one was ended.
@@ -32,7 +32,7 @@ struct Open {
 
 impl Stray {
     /// Runs until nothing falls due any more.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut open = None;
         let mut turn = 0;
         while let Some(due) = self.next_due().await {

@@ -8,13 +8,13 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::limits::STATUS_TIMEOUT;
+use crate::loadgen::limits::STATUS_TIMEOUT;
 
 /// A process and where it says what it does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct StatusSocket {
-    pub(super) name: String,
-    pub(super) path: PathBuf,
+pub(crate) struct StatusSocket {
+    pub(crate) name: String,
+    pub(crate) path: PathBuf,
 }
 
 /// What the stages of one process cost.
@@ -36,7 +36,7 @@ pub struct StageCost {
 }
 
 /// What all processes said at one moment.
-pub(super) struct StageSnapshot(Vec<Option<Figures>>);
+pub(crate) struct StageSnapshot(Vec<Option<Figures>>);
 
 /// Nanoseconds since the start of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -53,7 +53,7 @@ struct StageFigures {
 
 impl StageSnapshot {
     /// Asks all of them at once. Who does not answer soon says nothing.
-    pub(super) async fn take(sockets: &[StatusSocket]) -> Self {
+    pub(crate) async fn take(sockets: &[StatusSocket]) -> Self {
         let ask = async |socket: &StatusSocket| {
             let report = timeout(STATUS_TIMEOUT, status::fetch(&socket.path)).await.ok()?.ok()?;
             serde_json::from_value(report.sections.get(SECTION)?.clone()).ok()
@@ -62,7 +62,7 @@ impl StageSnapshot {
     }
 
     /// What was used since `from`, for each of so many envelopes.
-    pub(super) fn costs_since(&self, from: &Self, sockets: &[StatusSocket], envelopes: u64) -> Vec<ProcessStages> {
+    pub(crate) fn costs_since(&self, from: &Self, sockets: &[StatusSocket], envelopes: u64) -> Vec<ProcessStages> {
         if envelopes == 0 {
             return Vec::new();
         }
@@ -93,7 +93,7 @@ impl Figures {
 }
 
 /// The mean of each stage over processes of which all have it.
-pub(super) fn mean(of: &[&ProcessStages]) -> Vec<StageCost> {
+pub(crate) fn mean(of: &[&ProcessStages]) -> Vec<StageCost> {
     let Some(first) = of.first() else { return Vec::new() };
     let sum = |stage: &str| {
         let of_stage = of.iter().flat_map(|process| &process.stages).filter(|cost| cost.stage == stage);

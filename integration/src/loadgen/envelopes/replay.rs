@@ -20,12 +20,12 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
-use super::key::Key;
-use super::limits::REPLAYED_ENVELOPE_BYTES_MAX;
+use crate::loadgen::key::Key;
+use crate::loadgen::limits::REPLAYED_ENVELOPE_BYTES_MAX;
 
 /// A file that is being read.
 #[derive(Debug)]
-pub(super) struct Replay {
+pub(crate) struct Replay {
     path: PathBuf,
     header: FileHeader,
     reading: Mutex<Reading>,
@@ -51,7 +51,7 @@ impl Replay {
     ///
     /// # Errors
     /// It cannot be read, is no such file, was cut off, or is for another channel.
-    pub(super) fn open(path: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
+    pub(crate) fn open(path: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
         let name = || path.display().to_string();
         let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
         let file_bytes = file.metadata().with_context(name)?.len();
@@ -65,7 +65,7 @@ impl Replay {
     }
 
     /// The next one; nothing at the end, or if the file turns out to be damaged.
-    pub(super) fn take(&self) -> Option<(Key, Bytes)> {
+    pub(crate) fn take(&self) -> Option<(Key, Bytes)> {
         let mut reading = self.reading();
         if reading.taken == self.header.count || reading.failure.is_some() {
             return None;
@@ -85,17 +85,17 @@ impl Replay {
     }
 
     /// How many are in the file.
-    pub(super) const fn count(&self) -> u64 {
+    pub(crate) const fn count(&self) -> u64 {
         self.header.count
     }
 
     /// Bytes of one, on average.
-    pub(super) fn envelope_bytes(&self) -> f64 {
+    pub(crate) fn envelope_bytes(&self) -> f64 {
         (self.header.record_bytes as f64 / self.header.count.max(1) as f64 - LENGTH_BYTES as f64).max(0.0)
     }
 
     /// Why it was not read to its end.
-    pub(super) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         self.reading().failure.clone()
     }
 
@@ -108,7 +108,7 @@ impl Replay {
 ///
 /// # Errors
 /// It cannot be written.
-pub(super) fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
+pub(crate) fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
     let unfinished = path.with_extension("unfinished");
     let context = || format!("cannot write {}", unfinished.display());
     let mut file = BufWriter::new(File::create(&unfinished).with_context(context)?);

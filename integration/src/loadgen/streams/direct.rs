@@ -23,24 +23,24 @@ use replica_host::net::directory::Directory;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::chain::Cutting;
-use super::limits::{CAUGHT_UP_AFTER, DIRECT_LEDGER_CACHE_BYTES_MAX, OPENING_PATIENCE, WATCH_INTERVAL};
-use super::target::Inside;
+use crate::loadgen::chain::Cutting;
+use crate::loadgen::limits::{CAUGHT_UP_AFTER, DIRECT_LEDGER_CACHE_BYTES_MAX, OPENING_PATIENCE, WATCH_INTERVAL};
+use crate::loadgen::target::Inside;
 
 /// Some frontends, which serve the same channels.
-pub(super) struct DirectFrontends {
-    pub(super) frontends: Vec<DirectFrontend>,
+pub(crate) struct DirectFrontends {
+    pub(crate) frontends: Vec<DirectFrontend>,
     /// Removed when this is dropped.
     _folder: TempDir,
 }
 
 /// One of them.
-pub(super) struct DirectFrontend {
-    pub(super) handle: FrontendHandle,
+pub(crate) struct DirectFrontend {
+    pub(crate) handle: FrontendHandle,
     /// In the order in which they were given.
-    pub(super) channels: Vec<Arc<Channel>>,
+    pub(crate) channels: Vec<Arc<Channel>>,
     /// Where their chains ended before the load: number of the next block, and hash of the last one's header.
-    pub(super) ends: Vec<(u64, [u8; 32])>,
+    pub(crate) ends: Vec<(u64, [u8; 32])>,
     _registry: Channels,
 }
 
@@ -49,7 +49,7 @@ impl DirectFrontends {
     ///
     /// # Errors
     /// A genesis block is none, channels have other consenters than the first, or the nodes are not in reach.
-    pub(super) async fn start(count: usize, inside: &Inside) -> anyhow::Result<Self> {
+    pub(crate) async fn start(count: usize, inside: &Inside) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("loadgen-").tempdir().context("no temporary folder")?;
         let start = |index: usize| start(&folder.path().join(format!("f{index}")), inside);
         let mut frontends = (0..count).map(start).collect::<anyhow::Result<Vec<_>>>()?;
@@ -60,13 +60,13 @@ impl DirectFrontends {
     }
 
     /// How blocks of the first channel are cut now.
-    pub(super) fn cutting(&self) -> Option<Cutting> {
+    pub(crate) fn cutting(&self) -> Option<Cutting> {
         let config = self.frontends.first()?.channels.first()?.config();
         Some(Cutting::of(&config))
     }
 
     /// Ends all of them.
-    pub(super) async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         for frontend in &self.frontends {
             frontend.handle.stop().await;
         }

@@ -34,7 +34,7 @@ pub struct LatencyPoint {
 }
 
 impl Percentiles {
-    pub(super) fn of(histogram: &LatencyHistogram) -> Self {
+    pub(crate) fn of(histogram: &LatencyHistogram) -> Self {
         let (latencies, ms) = (histogram.latencies(), |latency: Duration| millis(latency.as_micros() as f64));
         Self {
             count: latencies.count,
@@ -49,7 +49,7 @@ impl Percentiles {
 }
 
 /// The distribution in not more than 200 points, closer together towards the slowest. Empty if nothing was measured.
-pub(super) fn distribution(histogram: &LatencyHistogram) -> Vec<LatencyPoint> {
+pub(crate) fn distribution(histogram: &LatencyHistogram) -> Vec<LatencyPoint> {
     if histogram.latencies().count == 0 {
         return Vec::new();
     }

@@ -5,21 +5,21 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
 
 /// A number of envelopes, or no end of them.
 #[derive(Debug)]
-pub(super) struct Quota(AtomicU64);
+pub(crate) struct Quota(AtomicU64);
 
 impl Quota {
     /// Without end.
-    pub(super) const fn unlimited() -> Self {
+    pub(crate) const fn unlimited() -> Self {
         Self(AtomicU64::new(UNLIMITED))
     }
 
     /// From now on so many.
-    pub(super) fn limit(&self, count: u64) {
+    pub(crate) fn limit(&self, count: u64) {
         self.0.store(count, Release);
     }
 
     /// Takes one; false if there is none.
-    pub(super) fn take(&self) -> bool {
+    pub(crate) fn take(&self) -> bool {
         let less = |left| match left {
             0 => None,
             UNLIMITED => Some(UNLIMITED),

@@ -8,25 +8,25 @@ use anyhow::Context as _;
 
 /// Processor time of a process, all its threads together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct CpuTime {
-    pub(super) user: Duration,
-    pub(super) system: Duration,
+pub(crate) struct CpuTime {
+    pub(crate) user: Duration,
+    pub(crate) system: Duration,
 }
 
 /// Memory of a process, bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Memory {
+pub(crate) struct Memory {
     /// In use now.
-    pub(super) resident_bytes: u64,
+    pub(crate) resident_bytes: u64,
     /// In use at most, ever.
-    pub(super) resident_bytes_max: u64,
+    pub(crate) resident_bytes_max: u64,
 }
 
 /// What a process had used at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
-    pub(super) cpu: CpuTime,
-    pub(super) memory: Memory,
+pub(crate) struct Usage {
+    pub(crate) cpu: CpuTime,
+    pub(crate) memory: Memory,
 }
 
 impl Usage {
@@ -34,7 +34,7 @@ impl Usage {
     ///
     /// # Errors
     /// There is none.
-    pub(super) fn of(pid: u32) -> anyhow::Result<Self> {
+    pub(crate) fn of(pid: u32) -> anyhow::Result<Self> {
         let cpu = parse_stat(&read(&format!("/proc/{pid}/stat"))?).context("/proc/PID/stat")?;
         let memory = parse_status(&read(&format!("/proc/{pid}/status"))?).context("/proc/PID/status")?;
         Ok(Self { cpu, memory })
@@ -43,7 +43,7 @@ impl Usage {
 
 impl CpuTime {
     /// User and system.
-    pub(super) fn total(&self) -> Duration {
+    pub(crate) fn total(&self) -> Duration {
         self.user + self.system
     }
 }
@@ -60,7 +60,7 @@ impl Sub for CpuTime {
 ///
 /// # Errors
 /// The system does not tell.
-pub(super) fn machine_busy() -> anyhow::Result<Duration> {
+pub(crate) fn machine_busy() -> anyhow::Result<Duration> {
     parse_machine(&read("/proc/stat")?).context("/proc/stat")
 }
 
@@ -68,7 +68,7 @@ pub(super) fn machine_busy() -> anyhow::Result<Duration> {
 ///
 /// # Errors
 /// The system does not tell.
-pub(super) fn load_average() -> anyhow::Result<f64> {
+pub(crate) fn load_average() -> anyhow::Result<f64> {
     parse_load_average(&read("/proc/loadavg")?).context("/proc/loadavg")
 }
 
@@ -116,6 +116,10 @@ const TICK_MS: u64 = 10;
 /// Numbers of fields as proc(5) counts them; the first one behind the program's name is the state.
 const STAT_STATE: usize = 3;
 const STAT_USER_TIME: usize = 14;
+
+pub(crate) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

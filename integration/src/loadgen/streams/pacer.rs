@@ -15,14 +15,14 @@ use super::shared::Shared;
 
 /// A rate that is reached in a straight line from nothing, and kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Schedule {
-    pub(super) rate_per_s: u32,
+pub(crate) struct Schedule {
+    pub(crate) rate_per_s: u32,
     /// How long it takes to reach the rate.
-    pub(super) ramp: Duration,
+    pub(crate) ramp: Duration,
 }
 
 /// Starts the thread. It ends when nothing more is to be sent.
-pub(super) fn start(schedule: Schedule, lanes: Vec<mpsc::Sender<Instant>>, shared: Arc<Shared>) {
+pub(crate) fn start(schedule: Schedule, lanes: Vec<mpsc::Sender<Instant>>, shared: Arc<Shared>) {
     thread::spawn(move || {
         let start = Instant::now();
         for number in 0_u64.. {
@@ -54,7 +54,7 @@ impl Schedule {
     }
 
     /// How many fall due before the rate is reached.
-    pub(super) fn of_ramp(&self) -> u64 {
+    pub(crate) fn of_ramp(&self) -> u64 {
         (f64::from(self.rate_per_s) * self.ramp.as_secs_f64() / 2.0) as u64
     }
 }

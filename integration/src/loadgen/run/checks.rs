@@ -1,11 +1,11 @@
 //! What no load may end with: envelopes lost or ordered twice, and chains that differ.
 
-use super::limits::RECEIVERS_PATIENCE;
-use super::receiver::Receiver;
-use super::report::Counts;
+use crate::loadgen::limits::RECEIVERS_PATIENCE;
+use crate::loadgen::report::Counts;
+use crate::loadgen::streams::receiver::Receiver;
 
 /// What no load may end with.
-pub(super) fn check_counts(counts: &Counts) -> Vec<String> {
+pub(crate) fn check_counts(counts: &Counts) -> Vec<String> {
     let findings = [
         (counts.lost, format!("{} acknowledged envelopes were never delivered", counts.lost)),
         (counts.repeated, format!("envelopes were delivered again {} times", counts.repeated)),
@@ -15,7 +15,7 @@ pub(super) fn check_counts(counts: &Counts) -> Vec<String> {
 }
 
 /// All must have come as far as the first one, along the same chain.
-pub(super) async fn check_receivers(receivers: &mut [Receiver]) -> Vec<String> {
+pub(crate) async fn check_receivers(receivers: &mut [Receiver]) -> Vec<String> {
     let mut failures: Vec<String> = receivers.iter().filter_map(|receiver| receiver.position().broken).collect();
     let [first, others @ ..] = receivers else { return failures };
     let first = first.position();

@@ -15,31 +15,31 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::key::Key;
-use super::limits::RECONNECT_PAUSE;
-use super::matching::ChannelIndex;
 use super::shared::Shared;
+use crate::loadgen::key::Key;
+use crate::loadgen::limits::RECONNECT_PAUSE;
+use crate::loadgen::metrics::matching::ChannelIndex;
 
 /// A receiver at work. Dropping it ends it.
-pub(super) struct Receiver {
+pub(crate) struct Receiver {
     position: watch::Receiver<ChainPosition>,
     _task: AbortOnDropHandle<()>,
 }
 
 /// How far a receiver has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ChainPosition {
+pub(crate) struct ChainPosition {
     /// Number of the next block.
-    pub(super) next: u64,
+    pub(crate) next: u64,
     /// Hash of the last block's header.
-    pub(super) tip: [u8; 32],
+    pub(crate) tip: [u8; 32],
     /// Why it goes no further.
-    pub(super) broken: Option<String>,
+    pub(crate) broken: Option<String>,
 }
 
 /// What a receiver is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// It tells what was delivered.
     Measures,
     /// It is one more to be served.
@@ -47,14 +47,14 @@ pub(super) enum Role {
 }
 
 /// Which chain, from where on, and what for.
-pub(super) struct Task {
-    pub(super) channel: ChannelIndex,
-    pub(super) role: Role,
+pub(crate) struct Task {
+    pub(crate) channel: ChannelIndex,
+    pub(crate) role: Role,
     /// Number of the first block.
-    pub(super) next: u64,
+    pub(crate) next: u64,
     /// Hash of the header before it.
-    pub(super) tip: [u8; 32],
-    pub(super) shared: Arc<Shared>,
+    pub(crate) tip: [u8; 32],
+    pub(crate) shared: Arc<Shared>,
 }
 
 struct Following {
@@ -64,12 +64,12 @@ struct Following {
 
 impl Receiver {
     /// Follows a chain by Deliver, first at the first of `endpoints`.
-    pub(super) fn of_endpoints(endpoints: Vec<Endpoint>, factory: EnvelopeFactory, task: Task) -> Self {
+    pub(crate) fn of_endpoints(endpoints: Vec<Endpoint>, factory: EnvelopeFactory, task: Task) -> Self {
         Self::start(task, move |mut following| async move { following.endpoints(&endpoints, &factory).await })
     }
 
     /// Follows what is certified in a ledger.
-    pub(super) fn of_ledger(ledger: Arc<Ledger>, task: Task) -> Self {
+    pub(crate) fn of_ledger(ledger: Arc<Ledger>, task: Task) -> Self {
         Self::start(task, move |mut following| async move { following.ledger(&ledger).await })
     }
 
@@ -83,12 +83,12 @@ impl Receiver {
     }
 
     /// How far it has come.
-    pub(super) fn position(&self) -> ChainPosition {
+    pub(crate) fn position(&self) -> ChainPosition {
         self.position.borrow().clone()
     }
 
     /// Waits until it has come so far or goes no further.
-    pub(super) async fn reach(&mut self, next: u64) -> ChainPosition {
+    pub(crate) async fn reach(&mut self, next: u64) -> ChainPosition {
         let is_there = |position: &ChainPosition| position.next >= next || position.broken.is_some();
         // It fails only behind a task that has ended, whose last word stands.
         drop(self.position.wait_for(is_there).await);

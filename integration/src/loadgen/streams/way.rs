@@ -7,22 +7,22 @@ use orderer_node::client::{Endpoint, EnvelopeFactory};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::chain::Chain;
 use super::direct::{DirectFrontend, DirectFrontends};
 use super::direct_lane::DirectLane;
 use super::dues::Dues;
 use super::lane::Lane;
-use super::limits::{STRAYS_DUE_MAX, STREAM_DUE_MAX};
-use super::matching::{ChannelIndex, LaneIndex};
 use super::pacer::{self, Schedule};
-use super::plan::{Pace, Plan};
 use super::receiver::{Receiver, Role, Task};
 use super::shared::Shared;
-use super::stock::Maker;
 use super::stray::Stray;
+use crate::loadgen::chain::Chain;
+use crate::loadgen::envelopes::stock::Maker;
+use crate::loadgen::limits::{STRAYS_DUE_MAX, STREAM_DUE_MAX};
+use crate::loadgen::metrics::matching::{ChannelIndex, LaneIndex};
+use crate::loadgen::plan::{Pace, Plan};
 
 /// Where the load goes in and comes out.
-pub(super) enum Way {
+pub(crate) enum Way {
     /// Broadcast to these frontends.
     Broadcast {
         /// The frontends.
@@ -35,11 +35,11 @@ pub(super) enum Way {
 }
 
 /// Lanes at work.
-pub(super) type Lanes = Vec<AbortOnDropHandle<()>>;
+pub(crate) type Lanes = Vec<AbortOnDropHandle<()>>;
 
 impl Way {
     /// Frontends sent to.
-    pub(super) const fn frontends(&self) -> usize {
+    pub(crate) const fn frontends(&self) -> usize {
         match self {
             Self::Broadcast { frontends, .. } => frontends.len(),
             Self::Direct(direct) => direct.frontends.len(),
@@ -47,12 +47,12 @@ impl Way {
     }
 
     /// How many lanes there are, those for what should be refused among them.
-    pub(super) const fn lane_count(&self, plan: &Plan) -> usize {
+    pub(crate) const fn lane_count(&self, plan: &Plan) -> usize {
         self.stream_count(plan) + self.stray_count()
     }
 
     /// How many of them carry what is measured.
-    pub(super) const fn stream_count(&self, plan: &Plan) -> usize {
+    pub(crate) const fn stream_count(&self, plan: &Plan) -> usize {
         self.frontends() * plan.streams_per_frontend
     }
 
@@ -64,7 +64,7 @@ impl Way {
     }
 
     /// Begins to send.
-    pub(super) fn start_lanes(&self, plan: &Plan, shared: &Arc<Shared>) -> Lanes {
+    pub(crate) fn start_lanes(&self, plan: &Plan, shared: &Arc<Shared>) -> Lanes {
         let mut queues = Vec::new();
         let streams = self.stream_count(plan);
         let mut dues = || match plan.pace {
@@ -113,7 +113,7 @@ impl Way {
     }
 
     /// Begins to receive: the receivers of each channel, the one that measures first.
-    pub(super) fn start_receivers(
+    pub(crate) fn start_receivers(
         &self,
         plan: &Plan,
         chains: &[Chain],
@@ -142,7 +142,7 @@ impl Way {
     }
 
     /// Lets go of what is this process's own.
-    pub(super) async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         if let Self::Direct(direct) = self {
             direct.stop().await;
         }

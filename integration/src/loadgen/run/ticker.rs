@@ -8,27 +8,27 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::args::NamedProcess;
-use super::percentiles::Percentiles;
-use super::sampler::Sampler;
-use super::shared::Shared;
+use crate::loadgen::args::NamedProcess;
+use crate::loadgen::metrics::percentiles::Percentiles;
+use crate::loadgen::metrics::sampler::Sampler;
+use crate::loadgen::streams::shared::Shared;
 
 /// Ticks that go on.
-pub(super) struct Ticker {
+pub(crate) struct Ticker {
     stop: CancellationToken,
     task: AbortOnDropHandle<()>,
 }
 
 impl Ticker {
     /// The first tick begins now.
-    pub(super) fn start(shared: Arc<Shared>, nodes: &[NamedProcess], every: Duration) -> Self {
+    pub(crate) fn start(shared: Arc<Shared>, nodes: &[NamedProcess], every: Duration) -> Self {
         let (stop, sampler) = (CancellationToken::new(), Sampler::start(nodes));
         let task = AbortOnDropHandle::new(tokio::spawn(run(shared, sampler, every, stop.clone())));
         Self { stop, task }
     }
 
     /// Ends the last tick.
-    pub(super) async fn stop(self) {
+    pub(crate) async fn stop(self) {
         self.stop.cancel();
         // It fails only if it panicked, and then there are fewer ticks.
         drop(self.task.await);

@@ -4,11 +4,11 @@ use std::time::Instant;
 
 use tokio::sync::mpsc;
 
-use super::matching::LaneIndex;
 use super::shared::Shared;
+use crate::loadgen::metrics::matching::LaneIndex;
 
 /// When the envelopes of a lane fall due.
-pub(super) enum Dues {
+pub(crate) enum Dues {
     /// Whenever it has a free place.
     WhenFree,
     /// As the pacer says.
@@ -17,7 +17,7 @@ pub(super) enum Dues {
 
 impl Dues {
     /// Waits until the next one of a lane is due; nothing if there are to be no more.
-    pub(super) async fn next(&mut self, lane: LaneIndex, shared: &Shared) -> Option<Instant> {
+    pub(crate) async fn next(&mut self, lane: LaneIndex, shared: &Shared) -> Option<Instant> {
         match self {
             Self::Paced(dues) => tokio::select! {
                 biased;

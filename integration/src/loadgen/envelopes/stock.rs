@@ -16,25 +16,25 @@ use orderer_node::client::EnvelopeFactory;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::key::Key;
-use super::limits::PREPARED_BYTES_MAX;
-use super::plan::Signatures;
+use crate::loadgen::key::Key;
+use crate::loadgen::limits::PREPARED_BYTES_MAX;
+use crate::loadgen::plan::Signatures;
 
 /// Envelopes of one channel to be sent, no two of them equal.
 #[derive(Debug)]
-pub(super) struct Stock {
+pub(crate) struct Stock {
     maker: Maker,
     ready: Mutex<VecDeque<(Key, Bytes)>>,
     made_late: AtomicU64,
     /// Bytes of an envelope, on average over those made beforehand.
-    pub(super) envelope_bytes: f64,
+    pub(crate) envelope_bytes: f64,
     /// How many were made beforehand.
-    pub(super) prepared: u64,
+    pub(crate) prepared: u64,
 }
 
 /// Makes envelopes of type ENDORSER_TRANSACTION.
 #[derive(Clone, Debug)]
-pub(super) enum Maker {
+pub(crate) enum Maker {
     /// Each with a signature of its own.
     Signing {
         /// Signs.
@@ -48,7 +48,7 @@ pub(super) enum Maker {
 
 /// An envelope of which nonce and transaction id can be replaced. Both have the same length in every envelope.
 #[derive(Clone, Debug)]
-pub(super) struct Stamp {
+pub(crate) struct Stamp {
     template: Vec<u8>,
     creator: Bytes,
     nonce_at: usize,
@@ -58,7 +58,7 @@ pub(super) struct Stamp {
 impl Stock {
     /// Makes `count` envelopes, or as many as fit into its part of the memory set aside for them if there are so many stocks,
     /// on all processors; tells `on_made` of each.
-    pub(super) fn prepare(maker: Maker, count: u64, stocks: usize, on_made: impl Fn() + Sync) -> Self {
+    pub(crate) fn prepare(maker: Maker, count: u64, stocks: usize, on_made: impl Fn() + Sync) -> Self {
         let count = fitting(count, maker.make().1.len() * stocks.max(1));
         let makers = thread::available_parallelism().map_or(1, usize::from);
         let mut ready = VecDeque::with_capacity(count);
@@ -84,7 +84,7 @@ impl Stock {
     }
 
     /// One that was made beforehand, or else one that is made now.
-    pub(super) fn take(&self) -> (Key, Bytes) {
+    pub(crate) fn take(&self) -> (Key, Bytes) {
         let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         ready.unwrap_or_else(|| {
             self.made_late.fetch_add(1, Relaxed);
@@ -93,7 +93,7 @@ impl Stock {
     }
 
     /// How many were made when they were needed.
-    pub(super) fn made_late(&self) -> u64 {
+    pub(crate) fn made_late(&self) -> u64 {
         self.made_late.load(Relaxed)
     }
 }
@@ -103,7 +103,7 @@ impl Maker {
     ///
     /// # Errors
     /// What the factory makes cannot be taken apart.
-    pub(super) fn new(factory: EnvelopeFactory, data_bytes: usize, signatures: Signatures) -> anyhow::Result<Self> {
+    pub(crate) fn new(factory: EnvelopeFactory, data_bytes: usize, signatures: Signatures) -> anyhow::Result<Self> {
         match signatures {
             Signatures::Fresh => Ok(Self::Signing { factory, data_bytes }),
             Signatures::Reused => Ok(Self::Stamping(Stamp::new(&factory.transaction_of_size(data_bytes))?)),
@@ -111,7 +111,7 @@ impl Maker {
     }
 
     /// An envelope, and what it is recognised by.
-    pub(super) fn make(&self) -> (Key, Bytes) {
+    pub(crate) fn make(&self) -> (Key, Bytes) {
         let envelope = match self {
             Self::Signing { factory, data_bytes } => factory.transaction_of_size(*data_bytes),
             Self::Stamping(stamp) => stamp.make(),

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use super::args::ReportArgs;
-use super::report::{ProcessCost, Report};
-use super::sampler::ProcessShare;
-use super::stages::ProcessStages;
-use super::timeline::Tick;
+use super::{ProcessCost, Report};
+use crate::loadgen::args::ReportArgs;
+use crate::loadgen::metrics::sampler::ProcessShare;
+use crate::loadgen::metrics::stages::ProcessStages;
+use crate::loadgen::metrics::timeline::Tick;
 use crate::page::{Axis, BarPart, Chart, Mark, Page, Part, Section, Series, StackedBars, Table};
 
 /// A load by the name of its file.
@@ -241,11 +241,11 @@ const MARKS_MAX: usize = 20;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::super::percentiles::LatencyPoint;
-    use super::super::report_text::tests::report;
-    use super::super::stages::StageCost;
-    use super::super::timeline::Event;
     use super::*;
+    use crate::loadgen::metrics::percentiles::LatencyPoint;
+    use crate::loadgen::metrics::stages::StageCost;
+    use crate::loadgen::metrics::timeline::Event;
+    use crate::loadgen::report::text::tests::report;
 
     fn run() -> Report {
         let process = ProcessShare { name: "o1".to_owned(), processors: Some(0.5), resident_mib: Some(20.0) };

@@ -46,7 +46,7 @@ pub struct Event {
 
 /// Ticks and events so far, both bounded.
 #[derive(Debug, Default)]
-pub(super) struct Timeline {
+pub(crate) struct Timeline {
     ticks: VecDeque<Tick>,
     events: Vec<Event>,
     last: Tally,
@@ -56,12 +56,12 @@ pub(super) struct Timeline {
 
 impl Timeline {
     /// With events that are known beforehand.
-    pub(super) fn new(events: Vec<Event>) -> Self {
+    pub(crate) fn new(events: Vec<Event>) -> Self {
         Self { events, ..Self::default() }
     }
 
     /// A tick has ended, at which `tally` was reached.
-    pub(super) fn on_tick(&mut self, at_s: f64, tally: &Tally, latencies: &Percentiles, processes: Vec<ProcessShare>) {
+    pub(crate) fn on_tick(&mut self, at_s: f64, tally: &Tally, latencies: &Percentiles, processes: Vec<ProcessShare>) {
         let began_s = self.ticks.back().map_or(0.0, |last| last.at_s);
         let since = |count: fn(&Tally) -> u64| count(tally) - count(&self.last);
         let tick = Tick {
@@ -93,14 +93,14 @@ impl Timeline {
     }
 
     /// Something has happened. What is too much is left away.
-    pub(super) fn on_event(&mut self, at_s: f64, what: String) {
+    pub(crate) fn on_event(&mut self, at_s: f64, what: String) {
         if self.events.len() < EVENTS_MAX {
             self.events.push(Event { at_s, what });
         }
     }
 
     /// Ticks and events, both in the order of time.
-    pub(super) fn finish(&mut self) -> (Vec<Tick>, Vec<Event>) {
+    pub(crate) fn finish(&mut self) -> (Vec<Tick>, Vec<Event>) {
         self.end_burst();
         let mut events = std::mem::take(&mut self.events);
         events.sort_by(|one, other| one.at_s.total_cmp(&other.at_s));
@@ -116,7 +116,7 @@ impl Timeline {
 }
 
 /// The time line as a table: a line for each tick, columns with their units.
-pub(super) fn csv(ticks: &[Tick]) -> String {
+pub(crate) fn csv(ticks: &[Tick]) -> String {
     let mut text =
         "at_s,tick_s,sent_per_s,acknowledged_per_s,refused_per_s,delivered_per_s,blocks_per_s,p50_ms,p99_ms,max_ms"
             .to_owned();

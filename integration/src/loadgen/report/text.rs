@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::mix::Mix;
-use super::percentiles::Percentiles;
-use super::report::{ChannelRates, Conditions, Counts, ProcessCost, Report};
-use super::stages::mean;
+use super::{ChannelRates, Conditions, Counts, ProcessCost, Report};
+use crate::loadgen::metrics::percentiles::Percentiles;
+use crate::loadgen::metrics::stages::mean;
+use crate::loadgen::mix::Mix;
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -65,7 +65,7 @@ impl fmt::Display for Report {
 
 impl Report {
     /// What the users of `tape` look for.
-    pub(super) fn last_line(&self) -> String {
+    pub(crate) fn last_line(&self) -> String {
         let (count, seconds) = (self.counts.delivered_in_window, self.window_s);
         format!("tx: {count}, duration: {seconds:.3} s, tps: {:.1}", self.rates.delivered_per_s)
     }
@@ -149,7 +149,7 @@ fn latencies(of: &Percentiles) -> String {
 }
 
 /// A row for each of several loads that differ in their rate.
-pub(super) fn table_of_rates(reports: &[Report]) -> String {
+pub(crate) fn table_of_rates(reports: &[Report]) -> String {
     let mut text = format!(
         "{:>9} {:>11} {:>9} {:>9} {:>9} {:>12} {:>12}  {}\n",
         "rate /s", "delivered/s", "p50 ms", "p99 ms", "max ms", "us/env node", "us/env load", "verdict"
@@ -170,7 +170,7 @@ pub(super) fn table_of_rates(reports: &[Report]) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn report(more: &str) -> Report {

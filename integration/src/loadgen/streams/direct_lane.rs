@@ -14,18 +14,18 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dues::Dues;
-use super::key::Key;
-use super::limits::RECONNECT_PAUSE;
-use super::matching::LaneIndex;
 use super::shared::Shared;
+use crate::loadgen::key::Key;
+use crate::loadgen::limits::RECONNECT_PAUSE;
+use crate::loadgen::metrics::matching::LaneIndex;
 
-pub(super) struct DirectLane {
-    pub(super) index: LaneIndex,
-    pub(super) frontend: FrontendHandle,
+pub(crate) struct DirectLane {
+    pub(crate) index: LaneIndex,
+    pub(crate) frontend: FrontendHandle,
     /// By place among those that are loaded.
-    pub(super) channels: Vec<Arc<Channel>>,
-    pub(super) dues: Dues,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) channels: Vec<Arc<Channel>>,
+    pub(crate) dues: Dues,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// An envelope that is not known to be held by enough nodes.
@@ -37,7 +37,7 @@ struct Asked {
 
 impl DirectLane {
     /// Runs until nothing more is to be sent and everything sent is answered.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let (asked, asking) = mpsc::channel(OUTSTANDING_MAX);
         let is_refused = Arc::<AtomicBool>::default();
         let answers = note_answers(asking, Arc::clone(&self.shared), Arc::clone(&is_refused));

@@ -2,26 +2,26 @@
 
 use std::time::{Duration, Instant};
 
-use super::args::NamedProcess;
-use super::report::ProcessCost;
-use super::usage::{self, CpuTime, Usage};
+use crate::loadgen::args::NamedProcess;
+use crate::loadgen::metrics::usage::{self, CpuTime, Usage};
+use crate::loadgen::report::ProcessCost;
 
 /// What everybody had used at one moment.
-pub(super) struct Snapshot {
-    pub(super) at: Instant,
+pub(crate) struct Snapshot {
+    pub(crate) at: Instant,
     own: Usage,
     nodes: Vec<Option<Usage>>,
     machine_busy: Option<Duration>,
 }
 
 /// The two ends of the window.
-pub(super) struct Measured {
-    pub(super) from: Snapshot,
-    pub(super) until: Snapshot,
+pub(crate) struct Measured {
+    pub(crate) from: Snapshot,
+    pub(crate) until: Snapshot,
 }
 
 impl Snapshot {
-    pub(super) fn take(processes: &[NamedProcess]) -> anyhow::Result<Self> {
+    pub(crate) fn take(processes: &[NamedProcess]) -> anyhow::Result<Self> {
         Ok(Self {
             at: Instant::now(),
             own: Usage::of(std::process::id())?,
@@ -33,7 +33,7 @@ impl Snapshot {
 
 impl Measured {
     /// What the nodes used, and which of them did not run all the time.
-    pub(super) fn nodes(&self, processes: &[NamedProcess], envelopes: u64) -> (Vec<ProcessCost>, Vec<String>) {
+    pub(crate) fn nodes(&self, processes: &[NamedProcess], envelopes: u64) -> (Vec<ProcessCost>, Vec<String>) {
         let (mut costs, mut absent) = (Vec::new(), Vec::new());
         let usages = self.from.nodes.iter().zip(&self.until.nodes);
         for (process, usages) in processes.iter().zip(usages) {
@@ -45,7 +45,7 @@ impl Measured {
         (costs, absent)
     }
 
-    pub(super) fn own(&self, envelopes: u64) -> ProcessCost {
+    pub(crate) fn own(&self, envelopes: u64) -> ProcessCost {
         let process = NamedProcess { name: "loadgen".to_owned(), pid: std::process::id() };
         self.cost(process, &self.from.own, &self.until.own, envelopes)
     }
@@ -66,7 +66,7 @@ impl Measured {
         cost
     }
 
-    pub(super) fn processors_used_by_others(&self) -> Option<f64> {
+    pub(crate) fn processors_used_by_others(&self) -> Option<f64> {
         let machine = self.until.machine_busy?.saturating_sub(self.from.machine_busy?);
         let own = (self.until.own.cpu - self.from.own.cpu).total();
         let usages = self.from.nodes.iter().zip(&self.until.nodes);
@@ -81,7 +81,7 @@ impl Measured {
 }
 
 /// Some of the nodes may not run. If none does, they are not those that were meant.
-pub(super) fn check_processes(processes: &[NamedProcess]) -> anyhow::Result<()> {
+pub(crate) fn check_processes(processes: &[NamedProcess]) -> anyhow::Result<()> {
     let mut failed = None;
     for NamedProcess { name, pid } in processes {
         match Usage::of(*pid) {

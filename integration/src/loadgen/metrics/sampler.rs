@@ -4,9 +4,8 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use super::args::NamedProcess;
-use super::report::mib;
-use super::usage::Usage;
+use super::usage::{Usage, mib};
+use crate::loadgen::args::NamedProcess;
 
 /// What a process used in a tick. Nothing is known of one that does not run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,7 +19,7 @@ pub struct ProcessShare {
 }
 
 /// Looks at the nodes and at this process again and again.
-pub(super) struct Sampler {
+pub(crate) struct Sampler {
     processes: Vec<NamedProcess>,
     last: Vec<Option<Usage>>,
     at: Instant,
@@ -28,14 +27,14 @@ pub(super) struct Sampler {
 
 impl Sampler {
     /// Begins now.
-    pub(super) fn start(nodes: &[NamedProcess]) -> Self {
+    pub(crate) fn start(nodes: &[NamedProcess]) -> Self {
         let own = NamedProcess { name: "loadgen".to_owned(), pid: std::process::id() };
         let processes: Vec<_> = nodes.iter().cloned().chain([own]).collect();
         Self { last: usages(&processes), processes, at: Instant::now() }
     }
 
     /// What they used since the last time.
-    pub(super) fn sample(&mut self) -> Vec<ProcessShare> {
+    pub(crate) fn sample(&mut self) -> Vec<ProcessShare> {
         let (now, usages) = (Instant::now(), usages(&self.processes));
         let seconds = (now - self.at).as_secs_f64().max(1e-3);
         let since = self.last.iter().zip(&usages);

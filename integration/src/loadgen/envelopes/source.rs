@@ -6,23 +6,23 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::key::Key;
-use super::matching::ChannelIndex;
 use super::opaque::OpaqueMaker;
 use super::replay::Replay;
 use super::stock::Stock;
+use crate::loadgen::key::Key;
+use crate::loadgen::metrics::matching::ChannelIndex;
 
 /// An encoded envelope, what it is recognised by, and its channel.
 #[derive(Clone, Debug)]
-pub(super) struct Prepared {
-    pub(super) key: Key,
-    pub(super) envelope: Bytes,
-    pub(super) channel: ChannelIndex,
+pub(crate) struct Prepared {
+    pub(crate) key: Key,
+    pub(crate) envelope: Bytes,
+    pub(crate) channel: ChannelIndex,
 }
 
 /// The envelopes of one channel.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(crate) enum Source {
     /// Made beforehand.
     Stock(Stock),
     /// Made when they are sent.
@@ -33,25 +33,25 @@ pub(super) enum Source {
 
 /// The envelopes of all channels.
 #[derive(Debug)]
-pub(super) struct Sources {
+pub(crate) struct Sources {
     of_channels: Vec<Source>,
     turn: AtomicUsize,
 }
 
 impl Sources {
     /// One for each channel, at least one.
-    pub(super) fn new(of_channels: Vec<Source>) -> Self {
+    pub(crate) fn new(of_channels: Vec<Source>) -> Self {
         assert!(!of_channels.is_empty(), "a load is for some channel");
         Self { of_channels, turn: AtomicUsize::new(0) }
     }
 
     /// How many channels there are.
-    pub(super) fn channels(&self) -> usize {
+    pub(crate) fn channels(&self) -> usize {
         self.of_channels.len()
     }
 
     /// The next envelope, of each channel in turn; nothing if a file has come to its end.
-    pub(super) fn take(&self) -> Option<Prepared> {
+    pub(crate) fn take(&self) -> Option<Prepared> {
         let channel = self.turn.fetch_add(1, Relaxed) % self.of_channels.len();
         let (key, envelope) = match &self.of_channels[channel] {
             Source::Stock(stock) => stock.take(),
@@ -62,7 +62,7 @@ impl Sources {
     }
 
     /// What an envelope of a block is recognised by.
-    pub(super) fn key_of(&self, channel: ChannelIndex, envelope: &[u8]) -> Key {
+    pub(crate) fn key_of(&self, channel: ChannelIndex, envelope: &[u8]) -> Key {
         match &self.of_channels[channel.0] {
             Source::Opaque(maker) => maker.key_of(envelope),
             Source::Stock(_) | Source::Replay(_) => Key::of(envelope),
@@ -70,7 +70,7 @@ impl Sources {
     }
 
     /// Bytes of an envelope, on average over the channels.
-    pub(super) fn envelope_bytes(&self) -> f64 {
+    pub(crate) fn envelope_bytes(&self) -> f64 {
         let bytes = |source: &Source| match source {
             Source::Stock(stock) => stock.envelope_bytes,
             Source::Opaque(maker) => maker.envelope_bytes() as f64,
@@ -80,7 +80,7 @@ impl Sources {
     }
 
     /// How many were made before the load.
-    pub(super) fn prepared(&self) -> u64 {
+    pub(crate) fn prepared(&self) -> u64 {
         let prepared = |source: &Source| match source {
             Source::Stock(stock) => stock.prepared,
             Source::Opaque(_) => 0,
@@ -90,7 +90,7 @@ impl Sources {
     }
 
     /// How many were signed while it ran.
-    pub(super) fn made_late(&self) -> u64 {
+    pub(crate) fn made_late(&self) -> u64 {
         let late = |source: &Source| match source {
             Source::Stock(stock) => stock.made_late(),
             Source::Opaque(_) | Source::Replay(_) => 0,
@@ -99,7 +99,7 @@ impl Sources {
     }
 
     /// What has gone wrong with a file.
-    pub(super) fn failures(&self) -> Vec<String> {
+    pub(crate) fn failures(&self) -> Vec<String> {
         let failure = |source: &Source| match source {
             Source::Replay(replay) => replay.failure(),
             Source::Stock(_) | Source::Opaque(_) => None,
@@ -110,14 +110,14 @@ impl Sources {
 
 /// Envelopes that were sent a while ago and may be sent again, each once.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
+pub(crate) struct Recent {
     /// With the frontend each was sent to, oldest first.
     sent: VecDeque<(usize, Prepared)>,
 }
 
 impl Recent {
     /// One was given to this frontend.
-    pub(super) fn on_sent(&mut self, frontend: usize, prepared: Prepared) {
+    pub(crate) fn on_sent(&mut self, frontend: usize, prepared: Prepared) {
         if self.sent.len() == RECENT_MAX {
             self.sent.pop_front();
         }
@@ -125,7 +125,7 @@ impl Recent {
     }
 
     /// The oldest one that this frontend has not been given, or the oldest if it is the only one.
-    pub(super) fn take_for(&mut self, frontend: usize, frontends: usize) -> Option<Prepared> {
+    pub(crate) fn take_for(&mut self, frontend: usize, frontends: usize) -> Option<Prepared> {
         let is_fit = |(given_to, _): &(usize, Prepared)| frontends == 1 || *given_to != frontend;
         let at = self.sent.iter().position(is_fit)?;
         self.sent.remove(at).map(|(_, prepared)| prepared)

@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 
 use orderer_node::client::LatencyHistogram;
 
-use super::key::{Key, KeyHash};
 use super::percentiles::{LatencyPoint, Percentiles, distribution};
+use crate::loadgen::key::{Key, KeyHash};
 
 /// Place of a way to send among all of them: a Broadcast stream, or one to a frontend in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct LaneIndex(pub(super) usize);
+pub(crate) struct LaneIndex(pub(crate) usize);
 
 /// Place of a channel among those that are loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ChannelIndex(pub(super) usize);
+pub(crate) struct ChannelIndex(pub(crate) usize);
 
 /// Pairs what was sent with what was answered and what was delivered.
 #[derive(Debug)]
-pub(super) struct Matching {
+pub(crate) struct Matching {
     envelopes: HashMap<Key, Fate, KeyHash>,
     /// Keys of envelopes that are not on their way any more, oldest first.
     settled: VecDeque<Key>,
@@ -38,50 +38,50 @@ pub(super) struct Matching {
 
 /// What arrived of one channel within the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ChannelTally {
+pub(crate) struct ChannelTally {
     /// Envelopes delivered.
-    pub(super) delivered_in_window: u64,
+    pub(crate) delivered_in_window: u64,
     /// Blocks with any of them.
-    pub(super) blocks_in_window: u64,
+    pub(crate) blocks_in_window: u64,
 }
 
 /// How many of what.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     /// Given to a stream.
-    pub(super) sent: u64,
+    pub(crate) sent: u64,
     /// Of them, due within the window.
-    pub(super) sent_measured: u64,
+    pub(crate) sent_measured: u64,
     /// Answered with SUCCESS.
-    pub(super) acknowledged: u64,
+    pub(crate) acknowledged: u64,
     /// Answered so within the window.
-    pub(super) acknowledged_in_window: u64,
+    pub(crate) acknowledged_in_window: u64,
     /// Answered with another status.
-    pub(super) refused: u64,
+    pub(crate) refused: u64,
     /// On a stream that ended before the answer.
-    pub(super) unanswered: u64,
+    pub(crate) unanswered: u64,
     /// Envelopes sent again on purpose.
-    pub(super) copies: u64,
+    pub(crate) copies: u64,
     /// Of them, answered with SUCCESS.
-    pub(super) copies_acknowledged: u64,
+    pub(crate) copies_acknowledged: u64,
     /// Delivered, each counted once.
-    pub(super) delivered: u64,
+    pub(crate) delivered: u64,
     /// Blocks with any of them.
-    pub(super) blocks: u64,
+    pub(crate) blocks: u64,
     /// Delivered within the window.
-    pub(super) delivered_in_window: u64,
+    pub(crate) delivered_in_window: u64,
     /// Deliveries of what had been delivered before.
-    pub(super) repeated: u64,
+    pub(crate) repeated: u64,
     /// Deliveries of what was not sent from here.
-    pub(super) foreign: u64,
+    pub(crate) foreign: u64,
     /// On their way: neither delivered, refused nor unanswered.
-    pub(super) underway: usize,
+    pub(crate) underway: usize,
     /// Of them, due within the window.
-    pub(super) underway_measured: usize,
+    pub(crate) underway_measured: usize,
     /// Blocks with an envelope from here, within the window.
-    pub(super) blocks_in_window: u64,
+    pub(crate) blocks_in_window: u64,
     /// The last delivery.
-    pub(super) last_delivery: Option<Instant>,
+    pub(crate) last_delivery: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +109,7 @@ struct Window {
 
 impl Matching {
     /// Nothing sent yet. Remembers so many envelopes that have come to their end.
-    pub(super) fn new(settled_max: usize, channels: usize) -> Self {
+    pub(crate) fn new(settled_max: usize, channels: usize) -> Self {
         Self {
             envelopes: HashMap::default(),
             settled: VecDeque::new(),
@@ -124,17 +124,17 @@ impl Matching {
     }
 
     /// The window begins: what is due from now on is measured.
-    pub(super) fn open_window(&mut self, at: Instant) {
+    pub(crate) fn open_window(&mut self, at: Instant) {
         self.window.from = Some(at);
     }
 
     /// It ends: what is due from now on is not. What was due within still is, whenever it comes.
-    pub(super) fn close_window(&mut self, at: Instant) {
+    pub(crate) fn close_window(&mut self, at: Instant) {
         self.window.until = Some(at);
     }
 
     /// An envelope that fell due at `due` is about to be sent.
-    pub(super) fn on_sent(&mut self, key: Key, lane: LaneIndex, due: Instant) {
+    pub(crate) fn on_sent(&mut self, key: Key, lane: LaneIndex, due: Instant) {
         let is_measured = self.window.contains(due);
         self.envelopes.insert(key, Fate::Underway(Underway { lane, due, is_measured, is_acknowledged: false }));
         self.tally.sent += 1;
@@ -144,7 +144,7 @@ impl Matching {
     }
 
     /// It was answered with SUCCESS.
-    pub(super) fn on_acknowledged(&mut self, key: Key, due: Instant, at: Instant) {
+    pub(crate) fn on_acknowledged(&mut self, key: Key, due: Instant, at: Instant) {
         self.tally.acknowledged += 1;
         self.tally.acknowledged_in_window += u64::from(self.window.contains(at));
         if self.window.contains(due) {
@@ -156,24 +156,24 @@ impl Matching {
     }
 
     /// It was answered with another status. Gives the lane on which a place is free now.
-    pub(super) fn on_refused(&mut self, key: Key) -> Option<LaneIndex> {
+    pub(crate) fn on_refused(&mut self, key: Key) -> Option<LaneIndex> {
         self.tally.refused += 1;
         self.abandon(key)
     }
 
     /// Its stream ended before the answer. Gives the lane on which a place is free now.
-    pub(super) fn on_unanswered(&mut self, key: Key) -> Option<LaneIndex> {
+    pub(crate) fn on_unanswered(&mut self, key: Key) -> Option<LaneIndex> {
         self.tally.unanswered += 1;
         self.abandon(key)
     }
 
     /// An earlier envelope is about to be sent again.
-    pub(super) fn on_copy_sent(&mut self) {
+    pub(crate) fn on_copy_sent(&mut self) {
         self.tally.copies += 1;
     }
 
     /// The copy was answered with SUCCESS, which promises that the envelope is delivered, if only once.
-    pub(super) fn on_copy_acknowledged(&mut self, key: Key) {
+    pub(crate) fn on_copy_acknowledged(&mut self, key: Key) {
         self.tally.copies_acknowledged += 1;
         if let Some(Fate::Underway(underway)) = self.envelopes.get_mut(&key) {
             underway.is_acknowledged = true;
@@ -181,17 +181,17 @@ impl Matching {
     }
 
     /// The copy was answered with another status.
-    pub(super) fn on_copy_refused(&mut self) {
+    pub(crate) fn on_copy_refused(&mut self) {
         self.tally.refused += 1;
     }
 
     /// Its stream ended before the answer.
-    pub(super) fn on_copy_unanswered(&mut self) {
+    pub(crate) fn on_copy_unanswered(&mut self) {
         self.tally.unanswered += 1;
     }
 
     /// A block of a channel with these envelopes arrived at `at`. Gives a lane for each place that is free now.
-    pub(super) fn on_block(
+    pub(crate) fn on_block(
         &mut self,
         channel: ChannelIndex,
         keys: impl IntoIterator<Item = Key>,
@@ -215,38 +215,38 @@ impl Matching {
 
     /// Ends a tick: how many of what there were so far, and how long what was delivered since the last one took.
     /// `next` counts on from here.
-    pub(super) fn end_tick(&mut self, next: LatencyHistogram) -> (Tally, LatencyHistogram) {
+    pub(crate) fn end_tick(&mut self, next: LatencyHistogram) -> (Tally, LatencyHistogram) {
         (self.tally, std::mem::replace(&mut self.tick, next))
     }
 
     /// By channel, within the window.
-    pub(super) fn channels(&self) -> &[ChannelTally] {
+    pub(crate) fn channels(&self) -> &[ChannelTally] {
         &self.channels
     }
 
     /// How many of what so far.
-    pub(super) const fn tally(&self) -> Tally {
+    pub(crate) const fn tally(&self) -> Tally {
         self.tally
     }
 
     /// Answered with SUCCESS and not delivered: lost, once nothing is on its way any more.
-    pub(super) fn acknowledged_undelivered(&self) -> u64 {
+    pub(crate) fn acknowledged_undelivered(&self) -> u64 {
         let is_such = |fate: &&Fate| matches!(fate, Fate::Underway(Underway { is_acknowledged: true, .. }));
         self.envelopes.values().filter(is_such).count() as u64
     }
 
     /// From due to SUCCESS, of what was due within the window.
-    pub(super) fn acknowledgement(&self) -> Percentiles {
+    pub(crate) fn acknowledgement(&self) -> Percentiles {
         Percentiles::of(&self.acknowledgement)
     }
 
     /// From due to delivered, of what was due within the window.
-    pub(super) fn delivery(&self) -> Percentiles {
+    pub(crate) fn delivery(&self) -> Percentiles {
         Percentiles::of(&self.delivery)
     }
 
     /// How that is distributed.
-    pub(super) fn delivery_distribution(&self) -> Vec<LatencyPoint> {
+    pub(crate) fn delivery_distribution(&self) -> Vec<LatencyPoint> {
         distribution(&self.delivery)
     }
 
@@ -306,7 +306,7 @@ impl Window {
 
 impl Tally {
     /// How long ago the last delivery was, or else `since`.
-    pub(super) fn quiet_for(&self, since: Instant, now: Instant) -> Duration {
+    pub(crate) fn quiet_for(&self, since: Instant, now: Instant) -> Duration {
         now.saturating_duration_since(self.last_delivery.map_or(since, |last| last.max(since)))
     }
 }

@@ -1,0 +1,12 @@
+//! The streams that carry a load into the service and its blocks back.
+
+pub(crate) mod direct;
+pub(crate) mod direct_lane;
+pub(crate) mod dues;
+pub(crate) mod lane;
+pub(crate) mod pacer;
+pub(crate) mod quota;
+pub(crate) mod receiver;
+pub(crate) mod shared;
+pub(crate) mod stray;
+pub(crate) mod way;
