@@ -31,9 +31,9 @@ use nix::sys::signal::Signal;
 use orderer_node::client::EnvelopeFactory;
 
 use self::plan::{Beginning, Oddity, Plan, Step, With};
+use crate::channels::rest::SHORT_REST;
 use crate::clients::Clients;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
-use crate::rest::SHORT_REST;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {

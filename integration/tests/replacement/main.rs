@@ -4,38 +4,19 @@
 #![allow(clippy::unwrap_used)]
 
 mod admin;
-mod block_validation;
 mod caller;
+mod channels;
 mod clients;
-mod consenters;
-mod disks;
-mod folders;
-mod later_release;
-mod levels;
-mod lies;
-mod life;
+mod fabric;
+mod faults;
 mod limits;
 mod lives;
-mod misleading;
-mod new_tls;
 mod node_sdk;
 mod orderers;
-mod osnadmin;
-mod proxy;
-mod real_peer;
-mod real_succession;
-mod release;
 mod released;
-mod renewal;
-mod rest;
 mod rights;
 mod settings;
-mod small_disk;
-mod stage;
-mod succession;
-mod takeover;
-mod transactions;
-mod upgrading;
+mod upgrades;
 
 use nix::sys::signal::Signal;
 use serde_json::json;

@@ -16,9 +16,9 @@ use prost::Message as _;
 use serde_json::{Value, json};
 
 use crate::admin::join;
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
 use crate::orderers::{CHANNEL, Orderers};
-use crate::release::Fabric;
-use crate::stage::Stage;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_sdk_submits_to_one_orderer_and_has_the_same_chain_from_another() {

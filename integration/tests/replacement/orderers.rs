@@ -2,6 +2,8 @@
 
 mod chain;
 mod environment;
+mod folders;
+pub mod new_tls;
 mod place;
 mod processes;
 mod setup;
@@ -23,8 +25,8 @@ use replica_host::tls::identity::TlsIdentity;
 
 use self::place::Place;
 use crate::admin::get;
-use crate::new_tls::NewTls;
-use crate::proxy::FaultyProxy;
+use crate::faults::proxy::FaultyProxy;
+use crate::orderers::new_tls::NewTls;
 
 pub const CHANNEL: &str = "testchannel";
 pub const EMBEDDED_FRONTEND: &str = "ORDERER_BFT_EMBEDDEDFRONTEND";

@@ -10,13 +10,13 @@ use integration::standalone::StandaloneFrontend;
 
 use super::plan::{Beginning, Oddity, Plan, With};
 use super::{Life, SHORT_LOG};
-use crate::levels::LEVEL;
-use crate::lies::LIES;
-use crate::misleading::Misleading;
+use crate::channels::rest::{REST_TIME, SHORT_REST};
+use crate::fabric::takeover;
+use crate::faults::lies::LIES;
+use crate::faults::misleading::Misleading;
+use crate::faults::proxy::Manner;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
-use crate::proxy::Manner;
-use crate::rest::{REST_TIME, SHORT_REST};
-use crate::takeover;
+use crate::upgrades::levels::LEVEL;
 
 impl Life {
     pub(super) async fn begin(number: u64) -> Self {

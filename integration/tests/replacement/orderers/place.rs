@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use super::{CHANNEL, PLACES};
-use crate::release::Fabric;
+use crate::fabric::release::Fabric;
 
 pub(super) struct Place {
     /// Of node 1; the others behind it, then the administrators' ports, those of the operations endpoints, and places to move to.

@@ -10,7 +10,7 @@ use integration::site::PATIENCE;
 use nix::sys::signal::Signal;
 
 use super::{Orderers, PLACES, POLL};
-use crate::proxy::{FaultyProxy, Manner};
+use crate::faults::proxy::{FaultyProxy, Manner};
 
 impl Orderers {
     /// Has it been started, and not stopped?

@@ -10,8 +10,8 @@ use integration::material::{self, Cutting, ORDERERS};
 
 use super::place::Place;
 use super::{CHANNEL, Orderers, user_of};
-use crate::new_tls::NewTls;
-use crate::release::{Fabric, Release};
+use crate::fabric::release::{Fabric, Release};
+use crate::orderers::new_tls::NewTls;
 
 impl Orderers {
     pub async fn start(has_admin_tls: bool) -> Self {

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::fabric::release::{Fabric, Release};
 use crate::orderers::{CHANNEL, Orderers};
-use crate::release::{Fabric, Release};
 
 /// Fabric's tool.
 pub struct Osnadmin<'a> {

@@ -4,8 +4,8 @@
 use integration::material::ORDERER_MSP_ID;
 use serde_json::{Value, json};
 
-use crate::release::Fabric;
-use crate::stage::Stage;
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_that_no_block_could_satisfy_is_refused_and_one_that_a_single_orderer_satisfies_is_warned_of() {

@@ -10,8 +10,8 @@ use integration::standalone::StandaloneFrontend;
 use orderer_node::client::EnvelopeFactory;
 
 use crate::admin::{delete, join};
-use crate::levels::LEVEL;
 use crate::orderers::Orderers;
+use crate::upgrades::levels::LEVEL;
 
 pub const REST_TIME: &str = "ORDERER_BFT_ORDERING_RESTTIME";
 pub const SHORT_REST: Duration = Duration::from_secs(3);

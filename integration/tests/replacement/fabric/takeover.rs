@@ -18,9 +18,9 @@ use nix::sys::signal::Signal;
 use prost::Message as _;
 
 use crate::admin::{delete, get, join};
+use crate::fabric::osnadmin::Osnadmin;
+use crate::fabric::release::Fabric;
 use crate::orderers::{CHANNEL, Orderers};
-use crate::osnadmin::Osnadmin;
-use crate::release::Fabric;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chains_of_unequal_height_go_on_after_the_highest_block_that_any_node_has() {

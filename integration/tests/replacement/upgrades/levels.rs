@@ -14,7 +14,7 @@ use rcgen::{CertificateParams, DnType, DnValue, Issuer, KeyPair};
 use crate::admin::{get, join};
 use crate::clients::Clients;
 use crate::orderers::{Orderers, user_of};
-use crate::upgrading::follow;
+use crate::upgrades::upgrading::follow;
 
 pub const LEVEL: &str = "ORDERER_BFT_ORDERING_LEVEL";
 

@@ -8,8 +8,8 @@ use fabric_channel::bft_quorum;
 use integration::material::ORDERER_MSP_ID;
 use serde_json::{Value, json};
 
+use crate::fabric::release::Release;
 use crate::orderers::Orderers;
-use crate::release::Release;
 
 /// Adds a node with its own keys.
 pub fn add(groups: &mut Value, release: Release, orderers: &Orderers, id: u16) {

@@ -17,8 +17,8 @@ use prost::Message as _;
 use serde_json::Value;
 
 use crate::admin::{get, join};
+use crate::faults::small_disk::SmallDisk;
 use crate::orderers::{CHANNEL, Orderers};
-use crate::small_disk::SmallDisk;
 
 /// A limit on the size of files meets the same places as a full disk, and needs no rights.
 #[tokio::test(flavor = "multi_thread")]

@@ -14,9 +14,9 @@ use orderer_node::client::EnvelopeFactory;
 use prost::Message as _;
 use serde_json::Value;
 
+use crate::fabric::osnadmin::Osnadmin;
+use crate::fabric::release::{Fabric, Release};
 use crate::orderers::{CHANNEL, Orderers};
-use crate::osnadmin::Osnadmin;
-use crate::release::{Fabric, Release};
 
 pub struct Stage {
     // Ends before the folder goes that it writes into.

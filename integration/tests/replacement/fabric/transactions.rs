@@ -3,9 +3,9 @@
 
 use integration::fabric::Chaincode;
 
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
 use crate::orderers::CHANNEL;
-use crate::release::Fabric;
-use crate::stage::Stage;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endorsed_transactions_are_committed_as_valid_through_the_gateway_and_by_the_command() {

@@ -4,12 +4,12 @@ use fabric_proto::common::Status;
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
 
+use crate::channels::renewal::renew;
 use crate::clients::Clients;
-use crate::consenters;
+use crate::fabric::consenters;
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
 use crate::orderers::CHANNEL;
-use crate::release::Fabric;
-use crate::renewal::renew;
-use crate::stage::Stage;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_follows_while_a_consenter_comes_one_goes_and_one_rotates_its_certificates_under_load() {

@@ -37,7 +37,7 @@ use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::transport::Server;
 use tonic::{Request, Status, Streaming};
 
-use crate::lies::{Lie, Lies, Material};
+use crate::faults::lies::{Lie, Lies, Material};
 use crate::orderers::Orderers;
 
 /// What it needs for that.

@@ -9,10 +9,10 @@ use integration::client::broadcast;
 use integration::site::PATIENCE;
 
 use crate::admin::{delete, join};
-use crate::lies::Lie;
-use crate::misleading::Misleading;
+use crate::faults::lies::Lie;
+use crate::faults::misleading::Misleading;
+use crate::faults::proxy::Manner;
 use crate::orderers::{CHANNEL, Orderers};
-use crate::proxy::Manner;
 
 /// Found by reading: the group was born again, and three nodes of four certified another block 1.
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional, join}
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::misleading::Misleading;
+use crate::faults::misleading::Misleading;
 
 /// How a node misbehaves.
 pub enum Manner {

@@ -9,9 +9,9 @@ use integration::site::wait_until;
 use orderer_node::client::{ClientError, DeliverClient, Seek};
 use serde_json::Value;
 
+use crate::fabric::release::{Fabric, Release};
+use crate::fabric::stage::{Stage, number_of};
 use crate::orderers::{CHANNEL, user_of};
-use crate::release::{Fabric, Release};
-use crate::stage::{Stage, number_of};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_fetches_any_block_and_leaves_a_node_that_withholds_blocks() {

@@ -1,0 +1,11 @@
+//! Tests that run Fabric's own programs with the `orderer` processes.
+
+mod block_validation;
+mod consenters;
+mod osnadmin;
+mod real_peer;
+mod real_succession;
+pub mod release;
+pub mod stage;
+pub mod takeover;
+mod transactions;
