@@ -1,4 +1,4 @@
-//! The administrators of a `dev` network, with the `channel` tool in their hands.
+//! Sends config updates to a `dev` network as its administrators, with the `channel` tool.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
-//! Where the programs under test are: built by cargo, from the sources that the tests were built from.
+//! Locates the programs under test.
 //!
-//! Cargo does not build another package's program for a test, so it is asked to. What is built already costs a fraction of
-//! a second, and a stale program is never tested.
+//! Cargo does not build another package's program for a test, so this module runs cargo on the same sources. That costs
+//! a fraction of a second if the programs are up to date, and a stale program is never tested.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! What tests do as Fabric's clients do: envelopes in by Broadcast, chains out by Deliver.
+//! The Broadcast and Deliver calls that tests make as a Fabric client.
 
 mod load;
 

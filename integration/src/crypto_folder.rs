@@ -1,4 +1,4 @@
-//! Where cryptogen's layout keeps what: a folder of keys of one organisation with orderers and one with peers and users.
+//! Paths in a crypto folder of cryptogen's layout, with one orderer organisation and one peer organisation.
 
 use std::path::{Path, PathBuf};
 

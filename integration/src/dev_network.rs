@@ -1,4 +1,4 @@
-//! A network that `orderer-node dev` runs: one process for a test, which starts and ends the nodes.
+//! A test network that `orderer-node dev` runs.
 
 pub(crate) mod launch;
 

@@ -1,5 +1,7 @@
-//! Fabric's own programs as their users run them: a peer, the tools of its administrators, `configtxlator`; and what meets a
-//! peer from outside: a chaincode, a client of its gateway.
+//! Drivers for Fabric's own programs.
+//!
+//! They run a peer, the administrators' tools and `configtxlator` as users do. A chaincode and a gateway client connect
+//! to the peer.
 
 mod chaincode;
 mod codec;

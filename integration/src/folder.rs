@@ -1,4 +1,4 @@
-//! Folders as they are copied: a backup that is put back, certificates that are changed in one place.
+//! Copies folders, such as backups or certificates that a test modifies.
 
 use std::path::Path;
 

@@ -1,9 +1,12 @@
-//! Tests of the whole: real processes, judged from outside.
+//! Tools that test the whole system from outside.
 //!
-//! [`verifier`] judges blocks with nothing that nodes sign with. [`network`] runs nodes as processes of their own that can be
-//! killed and stopped, [`dev_network`] those of the `dev` command. What is seen of either from outside is a [`site`], and
-//! [`client`] talks to it as Fabric's clients do, [`fabric`] has Fabric's own programs do it. A [`campaign`] is what happens to the nodes and what must come of it.
-//! [`bench`] measures, with the load that [`loadgen`] makes; [`wan`] does over emulated distances.
+//! - [`network`] runs nodes as separate processes that can be killed and stopped; [`dev_network`] runs the `dev`
+//!   command.
+//! - A [`site`] is either network as a client sees it. [`client`] calls it as Fabric's clients do, and [`fabric`] with
+//!   Fabric's own programs.
+//! - [`verifier`] verifies blocks without the code that nodes sign with.
+//! - A [`campaign`] injects faults into real nodes and checks the outcome.
+//! - [`bench`] measures under the load of [`loadgen`]; [`wan`] does so with emulated wide-area delays.
 #![forbid(unsafe_code)]
 
 pub mod administration;

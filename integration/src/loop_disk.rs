@@ -1,4 +1,6 @@
-//! A small disk of its own, as a file in memory: it can be full, its own medium can be, and it can lose its power.
+//! A small loop device on a file in memory, for injecting disk faults.
+//!
+//! Its file system or its backing store can fill up, and it can lose power.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Keys that real Fabric tools made, and genesis blocks over them for whatever ports are free.
+//! Genesis blocks for free ports, over the test keys that Fabric's tools made.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

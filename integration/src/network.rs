@@ -1,7 +1,7 @@
-//! Four nodes as four processes, each of which can be killed, stopped and started again.
+//! Four nodes as four processes, each of which can be killed, stopped or restarted.
 //!
-//! Everything lies in a temporary folder. Networks run one at a time: tests share two processors. When a test fails the
-//! ends of all logs are printed and the folder is kept. Node 1 leads at first.
+//! All files are in a temporary folder. Networks run one at a time, because tests share two processors. When a test
+//! fails, the ends of all logs are printed and the folder is kept. Node 1 is the first leader.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,8 +57,8 @@ impl Network {
         Self::prepare_of(&material::crypto(), settings, profile).await
     }
 
-    /// The same with the keys in this folder, laid out as cryptogen does, and the channel that `profile` describes for nodes at
-    /// and behind a port. Its users are those of the test data.
+    /// The same with the keys in this folder, laid out as cryptogen does, and the channel that `profile` describes for
+    /// nodes at and behind a port. Its users are those of the test data.
     ///
     /// # Errors
     /// As [`Network::prepare`].
@@ -224,8 +224,8 @@ impl Network {
         self.nodes.keys().copied().collect()
     }
 
-    /// Passes on what came of something done with this network. After an error the network is kept for a closer look, as
-    /// it is after a panic.
+    /// Passes on what came of something done with this network. After an error the network is kept for a closer look,
+    /// as it is after a panic.
     ///
     /// # Errors
     /// The error that is passed on.

@@ -1,7 +1,7 @@
 //! Ports for test networks.
 //!
-//! Taken from below the range out of which the system gives ports to outgoing connections: a node that is killed must
-//! find its port free when it comes back, however many connections are made meanwhile.
+//! They are below the ephemeral range: a killed node must find its port free when it restarts, however many outgoing
+//! connections are made meanwhile.
 
 use std::net::TcpListener;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! One program of the network as a process that a test can kill, stop and start again.
+//! A child process that a test can signal or await.
 
 use std::fs::File;
 use std::os::unix::process::ExitStatusExt as _;

@@ -1,4 +1,4 @@
-//! Which processors a process may use: what another program takes, and what is left.
+//! Processor affinity, to divide the processors between a competing program and the network.
 
 use std::fs;
 use std::process;

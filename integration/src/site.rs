@@ -1,4 +1,4 @@
-//! A network as somebody outside sees it: where its nodes are reached, and what they say of themselves.
+//! A network as a client sees it: the endpoints of its nodes, with their status reports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Saying that a test did not run.
+//! Reports that a test was skipped.
 
 use std::io::Write as _;
 use std::path::PathBuf;

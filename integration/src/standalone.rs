@@ -1,4 +1,4 @@
-//! A frontend as a process of its own, in front of the nodes of a network.
+//! A standalone frontend process in front of the nodes of a network.
 
 use std::fs;
 use std::path::{Path, PathBuf};

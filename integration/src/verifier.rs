@@ -1,8 +1,12 @@
-//! Verifies blocks as a stranger would: from the genesis block alone, and with nothing that nodes sign with.
+//! An independent block verifier, which starts from the genesis block alone.
 //!
-//! Messages are declared here again, the header's DER is written here again, signatures are checked with another library.
-//! It is stricter than a peer: every signature of a block must be a valid one of somebody whom the channel knows, while
-//! a peer passes over those that are not. Contract 3.1 to 3.3, 3.5, 3.6.
+//! It shares nothing with the code that nodes sign with: it declares the messages again, encodes the header's DER
+//! again, and verifies signatures with another library. It is stricter than a peer: every signature of a block must be
+//! valid and belong to an identity of the channel, whereas a peer skips the others.
+//!
+//! See docs/fabric-contract.md#block-hashes, docs/fabric-contract.md#block-metadata,
+//! docs/fabric-contract.md#block-signatures, docs/fabric-contract.md#block-verification and
+//! docs/fabric-contract.md#envelope-encoding.
 
 mod channel;
 mod identity;
@@ -83,7 +87,8 @@ pub enum Flaw {
     /// Too few have signed.
     #[error("the signatures do not satisfy the BlockValidation policy")]
     Unsatisfied,
-    /// A BlockValidation policy of a form that is not understood here, or that is not the one that follows from the consenters.
+    /// A BlockValidation policy of a form that is not understood here, or that is not the one that follows from the
+    /// consenters.
     #[error("a BlockValidation policy that is not understood")]
     Policy,
 }
@@ -220,7 +225,8 @@ impl Opened {
     }
 }
 
-/// Each entry must be an envelope with both parts, in the one encoding that re-encoding gives (contract 3.6).
+/// Each entry must be an envelope with both parts, in the one encoding that re-encoding gives
+/// (docs/fabric-contract.md#envelope-encoding).
 fn check_entries(data: &[Vec<u8>]) -> Result<(), Flaw> {
     if data.is_empty() {
         return Err(Flaw::Missing("entry in the block's data"));

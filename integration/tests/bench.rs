@@ -1,4 +1,4 @@
-//! The measuring program, as somebody runs it who wants to know one figure.
+//! Runs `bench` for a single figure, as a user would.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,6 @@
-//! What the programs are made of, held against `deny.toml`: licences, crates that may not come in, and where all of them come from.
-//! `cargo deny check licenses bans sources` says the same with more words, and takes minutes to compile.
+//! Checks the dependencies against `deny.toml`: licences, banned crates, sources.
+//!
+//! `cargo deny check licenses bans sources` checks the same with more detail, but takes minutes to compile.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The load generator against four real nodes: every kind of load comes to what it says.
+//! Runs every kind of load against four real nodes, checking its report.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

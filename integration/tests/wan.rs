@@ -1,4 +1,4 @@
-//! Nodes and frontends at sites of a small matrix: they order, and what they say to each other takes as long as it says.
+//! Nodes and frontends at the sites of a small matrix order envelopes, with the delays that the matrix gives.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,7 @@
-//! Nodes that serve no clients: the network that `dev` has prepared, started again without embedded frontends.
+//! Restarts a network that `dev` has prepared, without embedded frontends.
 //!
-//! `dev` follows its nodes as a client, so it needs the frontends in them. What an ordering node alone costs is measured without.
+//! `dev` follows its nodes as a client, so it needs their frontends. The cost of an ordering node alone is measured
+//! without them.
 
 use std::fs;
 use std::path::Path;
@@ -12,8 +13,8 @@ use toml::Table;
 use crate::binary;
 use crate::process::Process;
 
-/// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is `network`'s
-/// content.
+/// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is
+/// `network`'s content.
 ///
 /// # Errors
 /// A configuration cannot be changed, or a process not started.

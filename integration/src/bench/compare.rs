@@ -1,4 +1,4 @@
-//! Two tables of targets against each other: which costs have become worse.
+//! `bench compare`: finds the costs that regressed between two tables of targets.
 
 use std::collections::BTreeMap;
 use std::fmt;

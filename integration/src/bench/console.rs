@@ -1,4 +1,4 @@
-//! Tables and progress for people.
+//! Console output of `bench`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

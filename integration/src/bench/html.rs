@@ -1,4 +1,4 @@
-//! What was measured, as a page to look at.
+//! The HTML page of `bench targets`.
 
 use crate::page::{Page, Part, Section, Table};
 

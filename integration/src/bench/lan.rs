@@ -1,9 +1,10 @@
 //! `bench lan`: the LAN experiments of the thesis (6.2.6 and 6.2.7).
 //!
-//! Figure 6.12 is how many signatures of blocks a machine makes. Figure 6.13 is throughput over sizes of envelopes, sizes of
-//! blocks, nodes and receivers, under the bound of equation 6.1: no more than signatures times envelopes in a block, and no
-//! more than can be ordered. Here all nodes share one machine, and each signs every block: a node's share of the signatures is
-//! the machine's divided by the nodes. What can be ordered is measured with blocks so large that signing them is nothing.
+//! Figure 6.12 is how many signatures of blocks a machine makes. Figure 6.13 is throughput over sizes of envelopes,
+//! sizes of blocks, nodes and receivers, under the bound of equation 6.1: no more than signatures times envelopes in a
+//! block, and no more than can be ordered. Here all nodes share one machine, and each signs every block: a node's share
+//! of the signatures is the machine's divided by the nodes. What can be ordered is measured with blocks so large that
+//! signing them is nothing.
 
 mod html;
 

@@ -1,4 +1,4 @@
-//! One load: `loadgen` as a process of its own, so that what it uses is counted apart from what it measures.
+//! Runs one load with `loadgen`, as a separate process so that its processor time is counted separately.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What a measurement was made on.
+//! The description of the machine that a measurement ran on.
 
 use std::fmt;
 use std::fs;

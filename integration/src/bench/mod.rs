@@ -1,13 +1,13 @@
-//! Measurements that anybody can repeat: the targets of this project, the LAN experiments of the thesis, and how costs grow.
+//! `bench`: repeatable measurements of the ordering service.
 //!
-//! `bench` starts networks itself, out of the programs beside its own, loads each with `loadgen` as a process of its own, and
-//! stops them. What is counted is processor time per envelope, by the system's own account, or what `loadgen` saw from
-//! outside. Every figure comes with its conditions and the machine. Figures of other conditions are not compared.
+//! It starts networks from the programs beside its own, loads each with a `loadgen` process, and stops them. A figure
+//! is either processor time per envelope, as the kernel accounts it, or what `loadgen` observed as a client. Every
+//! figure records its conditions and the machine. Figures from different conditions are not compared.
 //!
-//! - [`targets`]: one row for each promise, in a table with what the stock orderer does under the same load.
+//! - [`targets`]: one row per target, beside Fabric's orderer under the same load.
 //! - [`lan`]: figures 6.12 and 6.13 of the thesis.
 //! - [`scale`]: cost against nodes, channels, receivers and the length of the chain, each with a fitted line.
-//! - [`compare`]: two tables, and what has become worse.
+//! - [`compare`]: the regressions between two tables.
 
 mod args;
 mod bare;

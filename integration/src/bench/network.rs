@@ -1,4 +1,4 @@
-//! A network of `orderer-node dev` in a temporary folder, for as long as it is measured.
+//! A network of `orderer-node dev` that lives for one measurement.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;

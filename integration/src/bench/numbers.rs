@@ -1,4 +1,4 @@
-//! What is said about several measurements of one thing, and about one thing against another.
+//! Statistics over repeated measurements.
 
 use serde::{Deserialize, Serialize};
 

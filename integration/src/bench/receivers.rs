@@ -1,6 +1,6 @@
-//! Deliver streams that take what comes and throw it away: what many peers are to the nodes.
+//! Deliver streams that discard their blocks, to emulate many peers.
 //!
-//! They run in this process, so that what they use is counted neither with the nodes nor with the load.
+//! They run in this process, so their processor time counts neither for the nodes nor for the load generator.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -1,7 +1,8 @@
-//! `bench scale`: processor time per envelope per node against nodes, channels, receivers and the length of the chain.
+//! `bench scale`: how a node's processor time per envelope grows.
 //!
-//! Each curve comes with a straight line through its points: flat, or linear with a slope that is said. All processes are real
-//! and share this machine; what one of them waits for another is no processor time.
+//! It varies the nodes, the channels, the receivers and the length of the chain. Each curve gets a fitted line whose
+//! slope is reported. All processes are real and share this machine; time spent waiting for each other is not processor
+//! time.
 
 mod html;
 
@@ -136,8 +137,8 @@ async fn with_receivers(args: &ScaleArgs, count: u64) -> anyhow::Result<Outcome>
 
 /// Lengthens the chain with blocks of one envelope until it has `blocks`, and measures then.
 ///
-/// Whatever `--payload` says, envelopes are signed and go through a frontend that keeps its ledger: one in the load generator
-/// would begin with an empty one each time, and fetch the whole chain first.
+/// Whatever `--payload` says, envelopes are signed and go through a frontend that keeps its ledger: one in the load
+/// generator would begin with an empty one each time, and fetch the whole chain first.
 async fn with_ledger(args: &ScaleArgs, blocks: u64, growing: &mut Option<DevProcess>) -> anyhow::Result<Outcome> {
     let kept = ScaleArgs { point: PointArgs { payload: PayloadKind::Real, ..args.point.clone() }, ..args.clone() };
     let network = match growing {

@@ -1,4 +1,4 @@
-//! What is measured for each target: a network, loads on it, and the figures that are taken from them.
+//! The scenario of each target: its network, its loads, its figures.
 
 use orderer_node::dev::VerificationOption;
 

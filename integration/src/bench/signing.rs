@@ -1,7 +1,8 @@
 //! How many block signatures a machine makes in a second (thesis, figure 6.12).
 //!
-//! Each signature is what a node does for a block: the hash of the block's data, the bytes of its header, the preimage with the
-//! metadata's value and the signer's header, and Fabric's ECDSA over P-256 and SHA-256, by the code that a node signs with.
+//! Each signature is what a node does for a block: the hash of the block's data, the bytes of its header, the preimage
+//! with the metadata's value and the signer's header, and Fabric's ECDSA over P-256 and SHA-256, by the code that a
+//! node signs with.
 
 use std::hint::black_box;
 use std::sync::atomic::AtomicBool;
@@ -15,7 +16,8 @@ use fabric_proto::common::{BlockData, BlockHeader};
 use fabric_proto::metadata::{SignerHeader, metadata_value, signature_preimage};
 use frontend_shim::identity::signing::SigningKey;
 
-/// Signatures per second of so many threads together, each over a block of `block_envelopes` envelopes of `envelope_bytes`.
+/// Signatures per second of so many threads together, each over a block of `block_envelopes` envelopes of
+/// `envelope_bytes`.
 ///
 /// # Errors
 /// A key cannot be made, or a thread fails.

@@ -1,6 +1,6 @@
-//! Fabric's own orderers under the same load: SmartBFT with four nodes, etcdraft with three.
+//! Runs Fabric's own orderers under the same load: SmartBFT with four nodes, etcdraft with three.
 //!
-//! They read the sample `orderer.yaml` of their release, with what must differ between nodes in the environment.
+//! They read the sample `orderer.yaml` of their release. Settings that differ between nodes come from the environment.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The table of targets as it is kept: rows with their goals, figures and conditions.
+//! The stored form of the table of targets.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};

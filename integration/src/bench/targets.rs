@@ -1,4 +1,4 @@
-//! `bench targets`: runs every scenario several times and takes the medians.
+//! `bench targets`: the medians of several runs of every scenario.
 
 use std::path::PathBuf;
 

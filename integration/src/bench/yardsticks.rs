@@ -1,7 +1,7 @@
-//! What every ordering service pays on this machine, whoever wrote it: a signature's verification, and a synced write.
+//! Baseline costs of this machine: one signature verification, one synced write.
 //!
-//! Taken before each run, because machines that others use, too, are not equally fast all day. A figure that has grown together with
-//! these has grown with the machine.
+//! They are measured before each run, because the speed of a shared machine varies. If a figure grew together with
+//! them, the machine was slower.
 
 use std::fmt;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! `campaign`: real nodes, killed, stopped, wiped and starved; prints conditions and figures. See [`integration::campaign`].
+//! `campaign`: runs a fault campaign on real nodes. See [`integration::campaign`].
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

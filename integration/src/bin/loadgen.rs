@@ -1,4 +1,4 @@
-//! `loadgen`: loads an ordering service, and says what it cost. See [`integration::loadgen`].
+//! `loadgen`: measures an ordering service under load. See [`integration::loadgen`].
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

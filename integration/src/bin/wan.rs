@@ -1,4 +1,4 @@
-//! `wan`: real processes at sites far from each other. See [`integration::wan`].
+//! `wan`: measures real processes under emulated wide-area delays. See [`integration::wan`].
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! What is asked for on the command line of the `campaign` program.
+//! The command line of `campaign`.
 
 use std::path::PathBuf;
 use std::time::Duration;

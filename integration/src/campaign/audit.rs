@@ -1,4 +1,4 @@
-//! The chains of all nodes, verified block by block as they come, without keeping them.
+//! Verifies the chains of all nodes as a stream, without storing the blocks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a campaign measured, under which conditions.
+//! The measurements of a campaign, with their conditions.
 
 use std::fmt;
 use std::time::Duration;

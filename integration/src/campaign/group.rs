@@ -1,4 +1,4 @@
-//! What campaigns ask of the ordering group, and do with it.
+//! Operations on the ordering group that campaigns share.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -79,8 +79,8 @@ pub(super) async fn all_linked(site: &Site) -> anyhow::Result<()> {
     .await
 }
 
-/// Shows, under load, that a node takes part again: without a follower that is killed for it no block comes to be, unless
-/// this node votes for and signs it. The follower is started again and catches up.
+/// Shows, under load, that a node takes part again: without a follower that is killed for it no block comes to be,
+/// unless this node votes for and signs it. The follower is started again and catches up.
 ///
 /// # Errors
 /// No block comes, or it is signed by others.

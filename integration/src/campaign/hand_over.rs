@@ -1,4 +1,4 @@
-//! Each node in turn gives the lead to the next one, under load, by the command that an operator has.
+//! Each node in turn hands the leadership to the next one under load, by the operator's command.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! The leader goes silent under load, is replaced, and comes back.
+//! The leader fails under load, is replaced, and rejoins.
 
 use std::time::{Duration, Instant};
 

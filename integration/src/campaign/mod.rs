@@ -1,9 +1,9 @@
-//! Campaigns: what happens to four real nodes that are killed, stopped, wiped and starved, judged from outside.
+//! Fault campaigns on four real nodes, checked from a client's view.
 //!
-//! Each is one function with a plan. The test command runs it with a small plan, the `campaign` program with a large
-//! one; both say what they measured. Whatever a campaign is about, at its end all nodes must have one chain, every
-//! block of it verified, with everything in it that was acknowledged to a client, nothing twice and nothing that a client
-//! ever saw otherwise.
+//! Nodes are killed, stopped, wiped or starved. Each campaign is one function with a plan: the tests run it with a
+//! small plan, the `campaign` program with a large one, and both print their measurements. At the end of every campaign
+//! all nodes must have one chain of verified blocks. It must hold every acknowledged envelope, none twice, and every
+//! block that a client received.
 
 mod absent;
 mod args;

@@ -1,5 +1,7 @@
-//! Nothing happens for a long time under half the load that the network can carry, while another program takes one of the
-//! processors, and takes it whole: the nodes and the load generator have the others. What they carry is measured with all.
+//! A long run without faults, at half the network's capacity.
+//!
+//! Meanwhile another program occupies one processor completely; the nodes and the load generator share the others. The
+//! capacity is measured with all processors.
 
 use std::path::Path;
 use std::process::Command;

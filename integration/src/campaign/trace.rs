@@ -1,4 +1,4 @@
-//! What is remembered of a block that was seen: enough to know it again.
+//! The fingerprint by which a block is recognised later.
 
 use fabric_proto::common::Block;
 use prost::Message as _;

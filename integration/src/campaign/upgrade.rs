@@ -1,7 +1,8 @@
-//! A network of an earlier release is upgraded node by node under load, taken back, upgraded again, and raised to the highest level.
+//! A rolling upgrade from an earlier release under load.
 //!
-//! A standalone frontend of each release takes load all the time. Checkpoints are frequent, and one must become stable at every node after each
-//! step: so both releases have computed the same state, byte for byte.
+//! The network is upgraded node by node, rolled back, upgraded again, and raised to the highest level. A standalone
+//! frontend of each release takes load throughout. Checkpoints are frequent, and one must become stable at every node
+//! after each step, which proves that both releases computed the same state, byte for byte.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! A client that follows the chain of one node, and notes what came when.
+//! A Deliver client that records when each block of one node arrives.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Load that goes on whatever happens to the nodes, and what became of every envelope of it.
+//! A load that survives node failures, recording the outcome of every envelope.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,7 @@
-//! A chaincode that runs as a service: a peer connects to it, and it keeps values under keys in the peer's ledger.
+//! A key-value chaincode that runs as a service, to which a peer connects.
 //!
-//! `put KEY VALUE` writes and `get KEY` reads. It holds nothing of a transaction: each message of the peer that wants an
-//! answer says all that the answer needs.
+//! `put KEY VALUE` writes and `get KEY` reads. It keeps no state per transaction: each message of the peer carries
+//! everything that the reply needs.
 
 use std::convert::Infallible;
 use std::fs;

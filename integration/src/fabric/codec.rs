@@ -1,4 +1,4 @@
-//! Messages of gRPC services whose code nobody generates here.
+//! A codec for gRPC services that have no generated code here.
 
 use std::marker::PhantomData;
 

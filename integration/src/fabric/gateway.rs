@@ -1,4 +1,4 @@
-//! A client of a peer's gateway: it has transactions endorsed, submitted, and waits until they are committed.
+//! A client of a peer's gateway, which takes a transaction from endorsement to commit.
 
 use std::time::SystemTime;
 

@@ -1,5 +1,7 @@
-//! What a peer says to a chaincode and to a client of its gateway, as far as it is used here: numbers and names are those of
-//! Fabric's `chaincode_shim.proto`, `chaincode.proto`, `proposal.proto` and `gateway.proto`.
+//! The messages that a peer exchanges with a chaincode or a gateway client, as far as they are used here.
+//!
+//! Field numbers and names are those of Fabric's `chaincode_shim.proto`, `chaincode.proto`, `proposal.proto` and
+//! `gateway.proto`.
 
 use bytes::Bytes;
 use fabric_proto::common::Envelope;

@@ -1,4 +1,4 @@
-//! What a peer is given in files: its `core.yaml`, and a builder for chaincodes that run as services.
+//! The files that a peer needs: its `core.yaml`, and a builder for chaincodes that run as services.
 
 use std::fs;
 use std::io;
@@ -8,8 +8,8 @@ use std::path::Path;
 use crate::crypto_folder::PEER_DOMAIN;
 use crate::material::PEER_MSP_ID;
 
-/// Writes the programs of an external builder, as `bin` below this folder. There is nothing to build: where the chaincode
-/// listens is handed on from the package to the peer.
+/// Writes the programs of an external builder, as `bin` below this folder. There is nothing to build: where the
+/// chaincode listens is handed on from the package to the peer.
 pub(super) fn write_builder(folder: &Path) -> io::Result<()> {
     let folder = folder.join("bin");
     fs::create_dir_all(&folder)?;
@@ -26,8 +26,8 @@ pub(super) fn write_builder(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What a peer must be told. It finds its orderers in the channel, and asks all of them: policy `cluster`. It leaves one
-/// that keeps blocks from it which others have, after three seconds; in v2.5, that answers to nothing any more.
+/// What a peer must be told. It finds its orderers in the channel, and asks all of them: policy `cluster`. It leaves
+/// one that keeps blocks from it which others have, after three seconds; in v2.5, that answers to nothing any more.
 pub(super) fn configuration(folder: &Path, keys: &Path, port: u16) -> String {
     let (folder, keys) = (folder.display(), keys.display());
     let [chaincode, operations] = [port + 1, port + 2];

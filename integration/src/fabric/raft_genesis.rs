@@ -1,4 +1,5 @@
-//! The first block of a channel of type etcdraft, as administrators of v2.5 make it: from a `configtx.yaml`, by `configtxgen`.
+//! The first block of a channel of type etcdraft, as administrators of v2.5 make it: from a `configtx.yaml`, by
+//! `configtxgen`.
 
 use std::fs;
 use std::path::Path;

@@ -27,7 +27,8 @@ impl Translator {
         Ok(Self { program: programs.join("configtxlator"), folder })
     }
 
-    /// A CONFIG_UPDATE envelope, signed by nobody, that changes the configuration in this block as asked. Gives its file.
+    /// A CONFIG_UPDATE envelope, signed by nobody, that changes the configuration in this block as asked. Gives its
+    /// file.
     ///
     /// # Errors
     /// What the program says.

@@ -1,4 +1,4 @@
-//! What is asked for on the command line. [`LoadgenArgs::plan`] says what it means.
+//! The command line of `loadgen`. [`LoadgenArgs::plan`] interprets it.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;

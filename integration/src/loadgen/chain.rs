@@ -1,4 +1,4 @@
-//! The chain as it is before the load: where it ends, and how blocks of it are cut.
+//! Reads the tip and the cutting rules of a channel before the load starts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The commands of the program: one load, or several at different rates, and what is written about them.
+//! Runs the command: one load, or several at different rates.
 
 use std::path::Path;
 

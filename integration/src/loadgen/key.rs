@@ -1,7 +1,8 @@
-//! What an envelope is recognised by in a block.
+//! The key that identifies an envelope in a block.
 //!
-//! Half of a SHA-256 tells any envelope from any other; one made here with a number in it is known by the number, which
-//! costs nothing to read. Both are spread evenly or count up, so they need no hash function against attackers.
+//! Half of a SHA-256 distinguishes any two envelopes. An envelope that was generated here with a number is identified
+//! by that number, which is cheaper to read. Both kinds are uniform or sequential, so maps need no hash function that
+//! resists attackers.
 
 use std::hash::{BuildHasherDefault, Hasher};
 

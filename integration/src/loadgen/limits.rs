@@ -26,7 +26,8 @@ pub(crate) const COOL_DOWN_MAX: Duration = Duration::from_secs(5);
 /// And usually.
 pub(crate) const COOL_DOWN_USUAL: Duration = Duration::from_secs(1);
 
-/// How long to wait, after the load, for the next envelope to be delivered or answered. Longer than a frontend waits before it gives up.
+/// How long to wait, after the load, for the next envelope to be delivered or answered. Longer than a frontend waits
+/// before it gives up.
 pub(crate) const DRAIN_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A load under which nothing is delivered for so long is given up.

@@ -1,22 +1,22 @@
-//! The load generator: envelopes in, blocks out, and what that cost each process.
+//! The load generator, which measures throughput, latency and the cost per process.
 //!
-//! It speaks nothing but Fabric's interface, Broadcast and Deliver, so it loads any orderer. Only with `--opaque` it is a
-//! frontend itself, as in the thesis, and speaks to the nodes of this project. What is measured:
+//! It uses only Fabric's Broadcast and Deliver, so it can load any orderer. With `--opaque` it is a frontend itself, as
+//! in the thesis, and connects to the nodes of this project. Definitions:
 //!
-//! - An envelope is *delivered* when the block that holds it has arrived on the first receiver's Deliver stream; with
-//!   `--opaque`, when it is in the ledger of the first frontend inside this process, certified. Its latency
-//!   counts from when it was due: in open loop the moment its rate intended, in closed loop the moment it was sent.
-//! - In closed loop an envelope occupies its place on the stream until it is delivered, so the number of envelopes in the
-//!   system is known: places = rate x mean latency.
-//! - Rates and processor time are those of a window, which begins after the ramp and the warm-up. For `--for` it ends with the
-//!   time, and the load goes on until everything that was due within is delivered: the quiet at the end belongs to no envelope
-//!   that counts. For `--count` it ends when the last envelope is delivered.
-//! - Processor time is the system's own account of user and system time of a process; it is divided by the envelopes
+//! - An envelope is *delivered* when its block has arrived on the first receiver's Deliver stream; with `--opaque`,
+//!   when it is certified in the ledger of the first in-process frontend. Its latency counts from its due time: in open
+//!   loop the moment that the rate schedules, in closed loop the moment it was sent.
+//! - In closed loop an envelope occupies its place on the stream until it is delivered, so the number of envelopes in
+//!   the system is known: places = rate x mean latency.
+//! - Rates and processor time refer to a window that begins after the ramp and the warm-up. With `--for` it ends with
+//!   the time, and the load continues until everything due within it is delivered, so the idle period at the end
+//!   affects no counted envelope. With `--count` it ends when the last envelope is delivered.
+//! - Processor time is the user and system time of a process as the kernel accounts it, divided by the envelopes
 //!   delivered within the window.
 //! - The time line covers the whole load, from before the warm-up to the end.
 //!
-//! Nothing is sent twice unless the mix says so: what is refused is counted, and a stream that ends is opened again for other
-//! envelopes. So an envelope that comes twice is the orderer's doing.
+//! Nothing is sent twice unless the mix asks for it: refused envelopes are counted, and a stream that ends is reopened
+//! for other envelopes. So a duplicate in the chain is the orderer's fault.
 
 mod args;
 mod chain;

@@ -1,4 +1,4 @@
-//! What is to be done ([`Plan`]): the meaning of the arguments, apart from whom they are about.
+//! The [`Plan`] of a load: the meaning of the arguments, apart from the target.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

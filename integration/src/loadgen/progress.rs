@@ -1,4 +1,4 @@
-//! How far the load is: a bar on a terminal, a line each second elsewhere.
+//! Shows the progress of a load: a bar on a terminal, a line each second elsewhere.
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::AtomicU64;

@@ -1,4 +1,4 @@
-//! What came out, and under which conditions.
+//! The report of a load: its results with their conditions.
 
 pub(crate) mod page;
 pub(crate) mod text;

@@ -1,4 +1,4 @@
-//! Whom to load: where it is reached, as whom, and what is known about it beforehand.
+//! The service to load: its endpoints, the client identity, its known configuration.
 
 use std::collections::BTreeSet;
 use std::fs;

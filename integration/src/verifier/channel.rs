@@ -1,9 +1,11 @@
-//! What a config block says about who must sign blocks: the consenters, and the BlockValidation policy.
+//! Reads from a config block which signatures a block needs.
 //!
-//! Three forms of the policy are understood: those that configtxgen writes, `n` of the exact identities of all consenters
-//! (type BFT, contract 0.4 and 0.5), and ANY Writers (type etcdraft), taken as one signature of a member of an orderer
-//! organisation; and what makes a channel of type etcdraft fit for liars, a quorum of an organisation's members. Any other is
-//! an error here, not a guess.
+//! It uses the consenters and the BlockValidation policy, of which it understands three forms. Any other is an error.
+//!
+//! - What configtxgen writes for type BFT: `n` of the exact identities of all consenters
+//!   (docs/fabric-contract.md#block-validation-policy, docs/fabric-contract.md#quorum).
+//! - What it writes for type etcdraft: ANY Writers, taken as one signature of a member of an orderer organisation.
+//! - What makes a channel of type etcdraft tolerate Byzantine nodes: a quorum of an organisation's members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -151,8 +153,9 @@ fn block_validation(
     }
 }
 
-/// The policy must ask for the quorum of contract 0.5 among its principals; name every consenter once, or, where there is no
-/// mapping of consenters, members or orderers of one organisation. Which of the two a signer is, is not asked.
+/// The policy must require a quorum (docs/fabric-contract.md#quorum) of its principals. They must name every consenter
+/// once or, without a consenter mapping, the members or orderers of one organisation. The verifier does not distinguish
+/// these two roles.
 fn n_out_of(policy: &Policy, consenters: &BTreeMap<u32, SerializedIdentity>) -> Result<BlockValidation, Flaw> {
     let envelope = SignaturePolicyEnvelope::decode(&policy.value[..])?;
     let Some(SignaturePolicyRule::NOutOf(rule)) = envelope.rule.and_then(|rule| rule.rule) else {

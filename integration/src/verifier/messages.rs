@@ -1,7 +1,7 @@
-//! The messages that a block consists of, declared here once more from the field numbers of contract Appendix A.
+//! The messages of a block, declared again from docs/fabric-contract.md#field-numbers.
 //!
-//! A mistake in the messages of the program under test must not be repeated by what judges it, so nothing is shared.
-//! Only fields that the verifier looks at are declared; where bytes are compared the whole message is.
+//! The verifier must not repeat a mistake in the messages of the program under test, so it shares none. Only the fields
+//! that it reads are declared; a message whose bytes are compared is declared in full.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The verifier against blocks that real Fabric orderers signed, and against what must not pass.
+//! Tests of the verifier with blocks of real Fabric orderers, intact or tampered with.
 #![allow(clippy::unwrap_used)]
 
 use prost::Message as _;

@@ -1,4 +1,4 @@
-//! `wan latency`: what clients of each site wait, beside what messages cost at least.
+//! `wan latency`: the client latency at each site, beside the lower bound from message delays.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Who is where, and what messages between them cost at least.
+//! The placement of nodes at sites, with the lower bounds on latency that follow from it.
 
 use anyhow::Context as _;
 

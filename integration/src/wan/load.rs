@@ -1,4 +1,4 @@
-//! The clients of one site: `loadgen` as a process of its own, in front of the frontend of that site.
+//! The clients of one site: a `loadgen` process that sends to the site's frontend.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

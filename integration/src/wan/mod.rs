@@ -1,9 +1,10 @@
-//! Real processes at the sites of a round-trip matrix, on one machine: `wan latency` measures what clients of each site wait,
-//! beside the least that messages cost; `wan faults` kills the node of the leader's site and then that of another, under
-//! load, and draws what clients saw.
+//! `wan`: real processes at the sites of a round-trip matrix, on one machine.
 //!
-//! The links are emulated by `orderer-node dev --wan`. Load comes from `loadgen`, a process of its own for each site, which
-//! talks to the frontend of its site without a delay.
+//! `wan latency` measures the client latency at each site, beside the lower bound from message delays. `wan faults`
+//! kills the node at the leader's site and then another one under load, and plots what clients observed.
+//!
+//! `orderer-node dev --wan` emulates the links. Each site has its own `loadgen` process, which reaches the site's
+//! frontend without delay.
 
 mod args;
 mod faults;

@@ -1,4 +1,4 @@
-//! What came out, as it is written to files.
+//! The results of `wan`, as they are written to files.
 
 use serde::{Deserialize, Serialize};
 

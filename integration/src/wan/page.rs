@@ -1,4 +1,4 @@
-//! What `wan faults` found, for people: as a page with drawings, and in lines.
+//! Renders the results of `wan faults`, as an HTML page or as text.
 
 use super::outcome::{FaultsOutcome, LeaderChange, SiteCourse};
 use crate::loadgen::Tick;
@@ -73,7 +73,8 @@ fn marks(outcome: &FaultsOutcome) -> Vec<(f64, String)> {
     marks
 }
 
-/// The latency over time as lines of text: a bar for every few seconds, on a logarithmic scale, with what happened then.
+/// The latency over time as lines of text: a bar for every few seconds, on a logarithmic scale, with what happened
+/// then.
 fn course(outcome: &FaultsOutcome) -> String {
     let of_sites = outcome.sites.iter().flat_map(|site| {
         let delivered = site.timeline.iter().filter(|tick| tick.delivered > 0);

@@ -1,4 +1,4 @@
-//! Who leads from when on, as the nodes say while everything else goes on.
+//! Records leader changes from the status reports of the nodes during a run.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Serving frontends with lies: a session as the protocol has it, except for what is said about blocks.
+//! Serves frontends with forged blocks over an otherwise correct session.
 
 use std::sync::Arc;
 

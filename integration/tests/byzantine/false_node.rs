@@ -1,4 +1,4 @@
-//! Something in the place of node 4 that has its keys, its address and the library, and nobody's interests at heart.
+//! A malicious replacement for node 4, with its keys, its address and the library.
 
 use std::sync::Arc;
 

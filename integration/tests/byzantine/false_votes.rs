@@ -1,4 +1,4 @@
-//! Speaking to replicas over a real link, with lies in it.
+//! Sends malicious messages to replicas over a real link.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a liar tells frontends about the next block.
+//! The forgeries of the next block that a malicious node sends to frontends.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Node 4 lies: it holds the right keys and misuses them. The other three are real processes; they go on, and name it.
+//! Node 4 is malicious: it misuses valid keys. The other three are real processes, which must continue and report it.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
@@ -55,7 +55,8 @@ async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_i
     all_is_well(&network, load).await;
 }
 
-/// Embedded frontends need no bodies of others, so this takes one that runs alone. It is told the header by the honest ones.
+/// Embedded frontends need no bodies of others, so this takes one that runs alone. It is told the header by the honest
+/// ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_named() {
     let (network, _liar) = with_liar(Manners::Pushes(Lie::Body)).await;

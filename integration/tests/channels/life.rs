@@ -1,4 +1,4 @@
-//! What administrators do with a wrong block, and take back.
+//! Administrators join with a wrong block, then undo it.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,8 @@ async fn a_join_that_was_taken_back_does_not_come_back() {
     assert_eq!(nodes.at(4).info(&first).unwrap().status, Status::Active);
 }
 
-/// Found by reading: that node ended with the first block, and at every start after it. Here a fault of a node is a failed test.
+/// Found by reading: that node ended with the first block, and at every start after it. Here a fault of a node is a
+/// failed test.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_first_block_at_one_node_costs_it_that_channel_until_the_right_one_is_joined() {
     let nodes = Nodes::start(&[1, 2, 3, 4]).await;

@@ -1,5 +1,6 @@
-//! Channels that are joined, followed and removed while nodes run. The nodes are inside the test's process, on real
-//! sockets, so that their registrars can be spoken to without a tool between.
+//! Channels are joined, followed or removed while nodes run.
+//!
+//! The nodes run inside the test's process, on real sockets, so that tests can call their registrars directly.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Nodes in this process, and what their administrators and clients do.
+//! In-process nodes, with the operations of their administrators and clients.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,5 +1,7 @@
-//! What administrators change in a running network: made by the `channel` tool, signed by their keys, sent by Broadcast to one
-//! node, and in force on all nodes from the same block on. The chain is verified by a stranger all the while.
+//! Config updates in a running network.
+//!
+//! The `channel` tool makes each, administrators sign it, and Broadcast takes it to one node. It must take effect on
+//! all nodes from the same block on. The independent verifier checks the chain throughout.
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -107,7 +109,8 @@ async fn read_until_refused(mut stream: DeliverClient) -> Vec<u64> {
 async fn of_two_updates_that_race_both_come_into_force() {
     let network = DevNetwork::start(&[]).await.unwrap();
     let office = Administration::of(&network);
-    // Made for the same configuration, of different elements: whichever comes second is wrapped again for the other's result.
+    // Made for the same configuration, of different elements: whichever comes second is wrapped again for the other's
+    // result.
     let one = office.ready(1, &["batch-size", "--max-messages", "7"], &[office.orderer_administrator()]).await.unwrap();
     let acl = ["acl", "--set", "peer/Propose=/Channel/Application/Writers"];
     let other = office.ready(1, &acl, &[office.peer_administrator()]).await.unwrap();

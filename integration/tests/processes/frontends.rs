@@ -1,5 +1,6 @@
-//! Whose frontends are served, whatever becomes of certificates and however many frontends there are: a node that believes
-//! another frontend than the rest would stop them all.
+//! All nodes must trust the same frontends, however certificates change and however many frontends there are.
+//!
+//! A node that trusts another frontend than the rest would stop them all.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -69,7 +70,8 @@ async fn a_renewed_tls_root_beside_the_old_one_keeps_nobody_out_after_a_restart_
     all_are_ordered_once(&network, &network.ids(), &[sent]).await;
 }
 
-/// Two nodes have been told of as many frontends of one certificate as they remember when another one comes to the other two.
+/// Two nodes have been told of as many frontends of one certificate as they remember when another one comes to the
+/// other two.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_with_more_frontends_than_nodes_remember_does_not_keep_the_group_from_ordering() {
     let keys = OwnTls::new();

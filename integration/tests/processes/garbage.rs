@@ -1,4 +1,4 @@
-//! Garbage on the listener, from strangers and from somebody who holds a node's keys.
+//! Garbage on the listener, from unauthenticated clients or from a holder of a node's keys.
 
 use std::sync::Arc;
 use std::time::Duration;

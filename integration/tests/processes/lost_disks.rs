@@ -1,4 +1,4 @@
-//! What OPERATIONS.md says of backups and of how many disks may be lost, done with real processes.
+//! The rules of OPERATIONS.md on backups and lost disks, tested with real processes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -69,7 +69,8 @@ async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups(
     outcome.check(&one_chain(&network, &ids).await.unwrap()).unwrap();
 }
 
-/// What the manual forbids, done by mistake: a snapshot of the volume is started, and the node has voted since. The others tell it so.
+/// What the manual forbids, done by mistake: a snapshot of the volume is started, and the node has voted since. The
+/// others tell it so.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_one_that_lost_its_disk() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();

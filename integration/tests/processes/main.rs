@@ -1,4 +1,4 @@
-//! Four nodes as real processes: what they order, and what they do not lose when they are killed, stopped or attacked.
+//! Tests of four real node processes that are killed, stopped or attacked while they order.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

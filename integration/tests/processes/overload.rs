@@ -1,4 +1,4 @@
-//! Somebody stops reading: memory stays bounded, and the others go on.
+//! A process stops reading: memory stays bounded, and the others continue.
 
 use std::time::Duration;
 

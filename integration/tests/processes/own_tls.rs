@@ -1,4 +1,4 @@
-//! The keys of the test data, with TLS certificates of an authority whose own key is at hand: a test says when they end.
+//! The test keys with TLS certificates from a CA of the test's own, so that a test can choose their expiry.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Session numbers from the future, under more names than nodes remember: they shut nobody out.
+//! Session numbers from the future, under more names than nodes remember, must not lock out any frontend.
 
 use std::sync::Arc;
 
@@ -71,7 +71,8 @@ impl NodeDoor {
         Self { address: network.address(1), group, identity, tls }
     }
 
-    /// Comes as a frontend that nobody has seen, asks for nothing in a session of this number, and gives back the answer.
+    /// Comes as a frontend that nobody has seen, asks for nothing in a session of this number, and gives back the
+    /// answer.
     async fn ask_as_newcomer(&self, session: SessionId) -> anyhow::Result<Answer> {
         let key = FrontendKey::generate()?;
         let (reader, writer) = tokio::io::split(tls::dial(&self.address, Arc::clone(&self.tls)).await?);

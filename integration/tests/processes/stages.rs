@@ -1,4 +1,4 @@
-//! A node tells what each stage of an envelope's way has cost it.
+//! A node reports the cost of each processing stage.
 
 use bytes::Bytes;
 use futures::future::try_join_all;

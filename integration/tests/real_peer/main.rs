@@ -1,5 +1,7 @@
-//! A real Fabric peer on a channel that our nodes order. Needs `FABRIC_BIN`, the folder of Fabric v3's programs; without it
-//! this says so and passes.
+//! A real Fabric peer on a channel that our nodes order.
+//!
+//! It needs `FABRIC_BIN`, the folder of Fabric v3's programs. Without it the tests report that they were skipped, and
+//! pass.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

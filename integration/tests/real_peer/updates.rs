@@ -1,4 +1,4 @@
-//! A real peer follows the configuration of its channel, whoever's tools change it.
+//! A real peer follows config updates made with our tool or with Fabric's.
 
 use integration::administration::Administration;
 use integration::client::{broadcast, one_chain};

@@ -1,4 +1,4 @@
-//! An administrator: over plain HTTP, or with Fabric's `osnadmin` over mutual TLS.
+//! A minimal HTTP client for the participation API and the operations endpoint.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Somebody at the door of frontends of node 1, frame by frame: a frontend, or a node that fetches blocks.
+//! A frame-level client of node 1's frontend port, acting as a frontend or as a node that fetches blocks.
 
 use block_store::fetch::Told;
 use block_store::group::{OrderingGroup, ordering_group};

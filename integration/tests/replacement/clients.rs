@@ -23,8 +23,8 @@ impl Clients {
         Self::with(orderers, ids.iter().map(|&id| vec![orderers.endpoint(id)]).collect(), Duration::ZERO)
     }
 
-    /// So many that begin with one of these nodes each, and go on to the next one whenever one does not take an envelope.
-    /// They pause after each that is taken.
+    /// So many that begin with one of these nodes each, and go on to the next one whenever one does not take an
+    /// envelope. They pause after each that is taken.
     pub fn wandering(orderers: &Orderers, ids: &[u16], count: usize, pause: Duration) -> Self {
         let from =
             |first: usize| ids.iter().cycle().skip(first).take(ids.len()).map(|&id| orderers.endpoint(id)).collect();

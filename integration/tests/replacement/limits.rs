@@ -1,6 +1,7 @@
-//! The doors of the real program, under a limit on its memory: what strangers and a lying node can take of it, and that a gateway has what it needs.
+//! The listeners of the real program under a memory limit.
 //!
-//! Everybody comes from one address, as behind a proxy.
+//! The tests bound what unauthenticated clients and a malicious node can consume, and check that a gateway gets what it
+//! needs. All clients come from one address, as behind a proxy.
 
 mod bare;
 mod frontends;

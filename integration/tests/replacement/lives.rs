@@ -1,8 +1,11 @@
-//! Lives of a channel: its operators follow the manual in any order, and now and then do the wrong thing, while clients send and nodes die or misbehave.
-//! After each step all nodes serve again. At the end there is one chain with every acknowledged envelope in it once, no node has ended by itself, and no
-//! replica was accused.
+//! Randomised lives of a channel.
 //!
-//! Everything follows from the number of a life ([`plan`]), but for the timing of real processes. `LIVES=1000` runs so many, from `LIFE` on if that is set:
+//! Operators follow the manual in any order and sometimes make mistakes, while clients send and nodes crash or
+//! misbehave. After each step all nodes serve again. At the end there is one chain that holds every acknowledged
+//! envelope once, no node has exited by itself, and no replica was accused.
+//!
+//! The number of a life determines everything ([`plan`]) except the timing of real processes. `LIVES=1000` runs that
+//! many, starting at `LIFE` if it is set:
 //!
 //! ```text
 //! LIVES=1000 cargo test --release -p integration --test replacement lives -- --nocapture
@@ -156,7 +159,8 @@ impl Life {
         }
     }
 
-    /// Each node runs, is what the configuration says, has the blocks that another had just now, and is ready: before that, no other may be missing.
+    /// Each node runs, is what the configuration says, has the blocks that another had just now, and is ready: before
+    /// that, no other may be missing.
     async fn all_are_well(&mut self) {
         for id in self.present() {
             self.orderers.assert_all_run();
@@ -220,7 +224,8 @@ impl Drop for Life {
     }
 }
 
-/// Together they follow every procedure of the manual. In the second a node gets clients when its first group is deleted.
+/// Together they follow every procedure of the manual. In the second a node gets clients when its first group is
+/// deleted.
 const IN_EVERY_RUN: [u64; 2] = [23, 34];
 
 const BYSTANDER: &str = "bystander";

@@ -1,5 +1,7 @@
-//! The program `orderer` in the place of Fabric's: started from an `orderer.yaml` and ORDERER_* variables alone, its channels
-//! administered over the participation API. Where Fabric's own programs are at hand, `osnadmin` does it, and a peer follows.
+//! Tests of `orderer` as a drop-in replacement for Fabric's.
+//!
+//! It starts from an `orderer.yaml` and ORDERER_* variables alone, and its channels are administered over the
+//! participation API. Where Fabric's programs are available, `osnadmin` does that and a peer follows the channel.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

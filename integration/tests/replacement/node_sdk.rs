@@ -1,7 +1,8 @@
-//! Fabric's Node SDK, whose gRPC, TLS and signatures are nobody's here, as a client of the `orderer` processes.
+//! Fabric's Node SDK as a client of the `orderer` processes, with independent implementations of gRPC, TLS and
+//! signatures.
 //!
-//! It needs Node. The crate `fabric-sdk` would not, but is built with `protoc` and brings the TLS library `ring`, which
-//! `deny.toml` refuses.
+//! It needs Node. The crate `fabric-sdk` would not, but it is built with `protoc` and brings in the TLS library `ring`,
+//! which `deny.toml` refuses.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Rights end when the configuration says so: for frontends and for nodes that fetch blocks, over old connections and new ones.
+//! A config update revokes the rights of frontends and of nodes that fetch blocks, on old and new connections.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Envelopes that are nothing but bytes: of an exact size, unsigned, each with a number of its own in its data.
+//! Unsigned envelopes of an exact size, each with a unique number in its data.
 //!
-//! They are what the thesis measures with. Only their form is an envelope's: a channel header with the channel's name and
-//! the type ENDORSER_TRANSACTION, data, and a byte where the signature belongs, because peers refuse blocks with envelopes
-//! that have none. Nodes take them if they leave the check of signatures to frontends. Making one is a copy.
+//! The thesis measures with such requests. They have only the form of an envelope: a channel header with the channel's
+//! name and the type ENDORSER_TRANSACTION, data, and a one-byte signature, because peers refuse blocks with envelopes
+//! that have none. Nodes accept them if they leave signature checks to frontends. Making one costs a copy.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,7 +21,8 @@ pub(crate) struct OpaqueMaker {
     /// Where the number is in it.
     number_at: usize,
     channel: u16,
-    /// The number of the first: another one in every run, because what an orderer has ordered once it does not order again.
+    /// The number of the first: another one in every run, because what an orderer has ordered once it does not order
+    /// again.
     first: u64,
     made: AtomicU64,
 }

@@ -8,8 +8,8 @@
 //! record u32 bytes of an envelope, then the envelope
 //! ```
 //!
-//! Numbers are big-endian. The file appears under its name when it is complete. It is good for one run on a channel: what
-//! was ordered once is not ordered again.
+//! Numbers are big-endian. The file appears under its name when it is complete. It is good for one run on a channel:
+//! what was ordered once is not ordered again.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Read, Seek as _, SeekFrom, Write};

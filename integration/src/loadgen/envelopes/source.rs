@@ -1,4 +1,4 @@
-//! Where envelopes come from: a stock made beforehand, nothing but numbers, or a file.
+//! Selects the source of envelopes: a prepared stock, opaque numbers, or a file.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;

@@ -1,7 +1,6 @@
-//! Envelopes made beforehand, so that making them costs nothing while the load runs.
+//! Envelopes made in advance, so that making them costs nothing while the load runs.
 //!
-//! When they run out, further ones are made where they are needed, and counted: that costs processor time which the
-//! orderer could have had.
+//! When they run out, further ones are made on demand and counted, because that takes processor time from the orderer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
@@ -56,8 +55,8 @@ pub(crate) struct Stamp {
 }
 
 impl Stock {
-    /// Makes `count` envelopes, or as many as fit into its part of the memory set aside for them if there are so many stocks,
-    /// on all processors; tells `on_made` of each.
+    /// Makes `count` envelopes, or as many as fit into its part of the memory set aside for them if there are so many
+    /// stocks, on all processors; tells `on_made` of each.
     pub(crate) fn prepare(maker: Maker, count: u64, stocks: usize, on_made: impl Fn() + Sync) -> Self {
         let count = fitting(count, maker.make().1.len() * stocks.max(1));
         let makers = thread::available_parallelism().map_or(1, usize::from);

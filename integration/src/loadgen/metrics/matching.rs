@@ -1,7 +1,7 @@
-//! From sent to delivered: which envelope, how long it took, whether it happened at all, and whether it happened twice.
+//! Matches sent envelopes with delivered ones, to measure latency, loss and duplicates.
 //!
-//! Pure: times are arguments. An envelope is known by its key alone. What has come to its end is remembered in a ring
-//! of bounded size; what is on its way is bounded by those who send.
+//! It is pure: times are arguments. An envelope is identified by its key alone. Settled envelopes are remembered in a
+//! ring of bounded size; the senders bound those in flight.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::{Entry, HashMap};

@@ -1,4 +1,4 @@
-//! Latencies in a histogram of constant size, and what is said about them.
+//! The summaries of a latency histogram that a report holds.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What every process uses from one tick to the next.
+//! Samples the resource usage of every process per tick.
 
 use std::time::Instant;
 

@@ -1,5 +1,6 @@
-//! What each stage of an envelope's way has cost, as the processes themselves account for it: section `stages` of the report on
-//! their status sockets. Processes that have none are left out.
+//! Reads the cost of each processing stage from the section `stages` of the status reports.
+//!
+//! Processes without that section are skipped.
 
 use std::path::PathBuf;
 

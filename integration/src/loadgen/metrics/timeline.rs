@@ -1,4 +1,4 @@
-//! What happened when: a tick for every second of the load, and events between them. Pure: times are arguments.
+//! The time line of a load: a tick per second, with events in between. It is pure: times are arguments.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What processes have used, by the system's own account: `/proc` (proc(5)).
+//! Reads the resource usage of processes from `/proc` (proc(5)).
 
 use std::fs;
 use std::ops::Sub;
@@ -111,7 +111,8 @@ fn ticks(count: u64) -> Duration {
     Duration::from_millis(count * TICK_MS)
 }
 
-/// Linux tells processor time to programs in hundredths of a second on all but two machines that nobody builds any more.
+/// Linux tells processor time to programs in hundredths of a second on all but two machines that nobody builds any
+/// more.
 const TICK_MS: u64 = 10;
 /// Numbers of fields as proc(5) counts them; the first one behind the program's name is the state.
 const STAT_STATE: usize = 3;

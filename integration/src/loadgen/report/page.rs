@@ -1,4 +1,4 @@
-//! `loadgen report`: one page from what one or several loads have written with `--json`.
+//! `loadgen report`: renders the `--json` output of one or more loads as an HTML page.
 
 use std::fs;
 use std::path::Path;

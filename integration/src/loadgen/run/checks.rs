@@ -1,4 +1,4 @@
-//! What no load may end with: envelopes lost or ordered twice, and chains that differ.
+//! The final checks of a load: no envelope is lost or ordered twice, no two chains differ.
 
 use crate::loadgen::limits::RECEIVERS_PATIENCE;
 use crate::loadgen::report::Counts;

@@ -1,4 +1,4 @@
-//! What was done and what came of it, put into the words and numbers of a report.
+//! Converts the plan and the tallies of a load into the parts of a report.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

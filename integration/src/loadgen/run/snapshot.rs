@@ -1,4 +1,4 @@
-//! What everybody has used at the two ends of the window, and what that makes for each envelope.
+//! Derives the cost per envelope from each process's usage at both ends of the window.
 
 use std::time::{Duration, Instant};
 

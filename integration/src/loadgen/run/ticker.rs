@@ -1,4 +1,4 @@
-//! Ends a tick of the time line again and again, as long as the load goes on.
+//! Closes a tick of the time line periodically while the load runs.
 
 use std::sync::Arc;
 use std::time::Duration;

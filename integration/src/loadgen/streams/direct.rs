@@ -1,8 +1,8 @@
 //! Frontends inside this process, as in the thesis: the load generator itself is a client of Mod-SMaRt.
 //!
-//! They are those of `frontend-shim`, used as a library: they dial the nodes, submit what they are given without looking at
-//! signatures, and collect certified blocks into ledgers of their own. The ledgers lie in a temporary folder that goes with
-//! the load.
+//! They are those of `frontend-shim`, used as a library: they dial the nodes, submit envelopes without verifying
+//! signatures, and collect certified blocks into their own ledgers. The ledgers are in a temporary folder that is
+//! removed after the load.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +45,8 @@ pub(crate) struct DirectFrontend {
 }
 
 impl DirectFrontends {
-    /// Starts so many for channels that begin with these blocks, and waits until they take envelopes and have all blocks.
+    /// Starts so many for channels that begin with these blocks, and waits until they take envelopes and have all
+    /// blocks.
     ///
     /// # Errors
     /// A genesis block is none, channels have other consenters than the first, or the nodes are not in reach.
@@ -92,7 +93,8 @@ impl DirectFrontend {
     }
 }
 
-/// A chain that does not grow has been collected to its end. If others load it meanwhile, it is looked at from anywhere.
+/// A chain that does not grow has been collected to its end. If others load it meanwhile, it is looked at from
+/// anywhere.
 async fn wait_until_caught_up(channel: &Channel) {
     let (since, mut last) = (Instant::now(), (0, Instant::now()));
     while last.1.elapsed() < CAUGHT_UP_AFTER && since.elapsed() < CATCH_UP_MAX {

@@ -1,4 +1,4 @@
-//! One way into the cluster through a frontend of this process: like a Broadcast stream, without the stream.
+//! The counterpart of a Broadcast stream for an in-process frontend.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,5 +1,7 @@
-//! One Broadcast stream of the load. It sends envelopes as they fall due and never waits for an answer to do so; when the
-//! stream ends it is opened again, to the same frontend.
+//! One Broadcast stream of the load.
+//!
+//! It sends envelopes as they fall due, without waiting for answers. A stream that ends is reopened to the same
+//! frontend.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,7 @@
-//! Says when envelopes fall due in open loop: at even intervals, each given to the next lane in turn.
+//! Schedules envelopes in open loop: at even intervals, to the lanes in turn.
 //!
-//! A thread of its own, because the runtime's timers know only whole milliseconds. What fell due while the thread could
-//! not run is due at the time intended, not at the time it got to it: that is no omission of the orderer's making.
+//! It is a separate thread, because the runtime's timers have a resolution of one millisecond. An envelope that fell
+//! due while the thread could not run keeps its scheduled due time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

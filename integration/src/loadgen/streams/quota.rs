@@ -1,4 +1,4 @@
-//! How many envelopes may still be sent. Shared by all who send.
+//! How many envelopes may still be sent, shared by all senders.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};

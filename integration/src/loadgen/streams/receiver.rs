@@ -1,8 +1,8 @@
-//! A Deliver stream that follows a chain, as a peer does, or the ledger of a frontend of this process.
+//! Follows a chain over Deliver as a peer does, or in the ledger of an in-process frontend.
 //!
-//! The first receiver of a channel tells what was delivered and when; the others only follow, and must see the same chain. A
-//! stream that ends is opened again at the next endpoint, behind the last block seen. A block that does not follow the one before
-//! ends the receiver: that is for a person to see.
+//! The first receiver of a channel records the deliveries; the others only follow, and must see the same chain. A
+//! stream that ends is reopened at the next endpoint, after the last block seen. A block that does not link to its
+//! predecessor stops the receiver, so that the user sees the error.
 
 use std::sync::Arc;
 use std::time::Instant;

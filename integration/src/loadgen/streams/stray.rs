@@ -1,7 +1,7 @@
 //! A Broadcast stream for envelopes that should be refused.
 //!
-//! A refusal ends the stream, and what was in flight behind it is lost to its client. So these have streams of their own,
-//! one envelope at a time, and the others are measured undisturbed.
+//! A refusal ends the stream, and the client loses what was still in flight on it. So these envelopes go one at a time
+//! over separate streams and do not disturb the measurement of the others.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -65,8 +65,8 @@ impl Stray {
         }
     }
 
-    /// Sends one and waits for its answer. Gives what can be used again: a refusal leaves the connection, which costs the
-    /// frontend more than the envelope.
+    /// Sends one and waits for its answer. Gives what can be used again: a refusal leaves the connection, which costs
+    /// the frontend more than the envelope.
     async fn send(&self, open: Open, turn: usize, due: Instant) -> Option<Open> {
         let Open { connection, stream } = open;
         let client = stream.unwrap_or_else(|| BroadcastClient::open(&connection));

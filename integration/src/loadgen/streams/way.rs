@@ -1,4 +1,4 @@
-//! Where the load goes in and comes out: through Fabric's interface, or through frontends of this process.
+//! The path of a load: through Fabric's interface, or through in-process frontends.
 
 use std::sync::Arc;
 use std::time::Instant;

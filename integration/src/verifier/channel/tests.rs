@@ -1,4 +1,4 @@
-//! Which BlockValidation policies are understood, and who satisfies one of members.
+//! Tests of the BlockValidation policies that the verifier understands.
 #![allow(clippy::unwrap_used)]
 
 use super::super::messages::{NOutOf, SignaturePolicy};

@@ -1,4 +1,4 @@
-//! Channels whose first groups are gone, or whose beginning somebody lies about.
+//! Channels whose first groups are gone, or whose beginning a malicious node forges.
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use integration::crypto_folder::CryptoFolder;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 
-/// Has both authorities of the orderers' organisation certify the keys of a node anew; the new certificates take the place of
-/// the old ones in its folder.
+/// Has both authorities of the orderers' organisation certify the keys of a node anew; the new certificates take the
+/// place of the old ones in its folder.
 pub fn renew(keys: &CryptoFolder, id: u16) {
     let (node, name) = (keys.orderer(id.into()), format!("o{id}.orderer.example.com"));
     let organisation = keys.orderers_msp();

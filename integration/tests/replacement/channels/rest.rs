@@ -1,4 +1,4 @@
-//! Groups without channels end, and are there again for whoever needs them.
+//! A group without channels ends, and restarts on demand.
 
 use std::fs;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! The policy BlockValidation of a channel of type etcdraft, which its administrators write: what they cannot set, and what
-//! they are warned of.
+//! The BlockValidation policy of an etcdraft channel: which values are refused, which draw a warning.
 
 use integration::material::ORDERER_MSP_ID;
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! A real peer in front of the `orderer` processes. Its organisation and theirs administer the channel with Fabric's tools.
-//! All of it once with programs of v3, once with those of v2.5.
+//! A real peer in front of the `orderer` processes. Its organisation and theirs administer the channel with Fabric's
+//! tools. All of it once with programs of v3, once with those of v2.5.
 
 use std::time::Duration;
 

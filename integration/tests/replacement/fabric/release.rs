@@ -25,7 +25,8 @@ impl Fabric {
         fabric_programs(what).map(|programs| Self { release: Release::V3, programs })
     }
 
-    /// The folder of the `orderer.yaml` that comes with it, if the environment names it. An orderer of v2.5 refuses that of v3.
+    /// The folder of the `orderer.yaml` that comes with it, if the environment names it. An orderer of v2.5 refuses
+    /// that of v3.
     pub fn sample_file(&self) -> Option<PathBuf> {
         let variable = match self.release {
             Release::V3 => "FABRIC_CFG_PATH",

@@ -1,4 +1,5 @@
-//! Four `orderer` processes whose channel `osnadmin` has joined, a real peer that follows it, and its administrators' tools.
+//! Four `orderer` processes whose channel `osnadmin` has joined, a real peer that follows it, and its administrators'
+//! tools.
 
 use std::path::PathBuf;
 
@@ -36,8 +37,8 @@ impl Stage {
         stage
     }
 
-    /// With the first block only. What tests order is no transaction: a peer commits it as invalid, but ends the streams of
-    /// events that come upon it.
+    /// With the first block only. What tests order is no transaction: a peer commits it as invalid, but ends the
+    /// streams of events that come upon it.
     pub async fn set_without_blocks(fabric: &Fabric) -> Self {
         let (programs, release) = (&fabric.programs, fabric.release);
         let orderers = Orderers::start_with_new_keys(fabric).await;
@@ -106,8 +107,8 @@ impl Stage {
         Osnadmin::new(&self.programs, &self.orderers)
     }
 
-    /// Changes the configuration by Fabric's tools as the last of these administrators, after the others have signed, and
-    /// waits until the change is in force.
+    /// Changes the configuration by Fabric's tools as the last of these administrators, after the others have signed,
+    /// and waits until the change is in force.
     ///
     /// # Errors
     /// What the node says against it.

@@ -1,4 +1,4 @@
-//! Orderers of Fabric are stopped, and ours go on with what they left: configuration, keys, folders, chains.
+//! Our orderers take over from stopped Fabric orderers, with their configuration, keys, folders and chains.
 
 use std::fs;
 use std::path::PathBuf;
@@ -226,8 +226,8 @@ fn shell(fabric: &Fabric, orderers: &Orderers, id: u16, command: &str) -> String
     said
 }
 
-/// These nodes come to serve one chain, which a peer takes, with each of these envelopes once in it; says how many blocks it
-/// has. What signs its blocks may be any writer.
+/// These nodes come to serve one chain, which a peer takes, with each of these envelopes once in it; says how many
+/// blocks it has. What signs its blocks may be any writer.
 async fn one_chain(orderers: &Orderers, ids: &[u16], sent: &[Bytes]) -> u64 {
     let mut headers = Vec::new();
     for &id in ids {

@@ -1,5 +1,5 @@
-//! Transactions of a real peer's clients, endorsed by the peer and ordered by the `orderer` processes. The chaincode runs as a
-//! service in the test itself.
+//! Transactions of a real peer's clients, endorsed by the peer and ordered by the `orderer` processes. The chaincode
+//! runs as a service in the test itself.
 
 use integration::fabric::Chaincode;
 
@@ -27,8 +27,8 @@ async fn endorsed_transactions_are_committed(fabric: &Fabric) {
     stage.peer.invoke(CHANNEL, &["put", "colour", "red"]).unwrap();
     assert_eq!(stage.peer.query(CHANNEL, &["get", "colour"]).unwrap(), "red");
 
-    // On type BFT the gateway gives each transaction to all nodes and is content with a quorum of them; on type etcdraft to one
-    // after another, until one takes it.
+    // On type BFT the gateway gives each transaction to all nodes and is content with a quorum of them; on type
+    // etcdraft to one after another, until one takes it.
     let gateway = stage.peer.gateway(CHANNEL).await.unwrap();
     let mut last = 0;
     for colour in ["green", "blue", "white"] {

@@ -1,5 +1,7 @@
-//! Disks that fill up, and block files that change under a running node. Who is hit says so, and ends or refuses what it
-//! cannot do; the others, and the other channels, go on; afterwards nothing is missing anywhere.
+//! Disks fill up, or block files change under a running node.
+//!
+//! The affected node logs it, and exits or refuses what it cannot do. The other nodes and the other channels continue.
+//! Afterwards no node misses anything.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -119,7 +121,8 @@ async fn a_node_whose_clients_take_all_connections_still_opens_its_own_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_that_changes_on_the_disk_of_a_running_node_is_refused_named_and_had_again_after_a_restart() {
     let mut orderers = Orderers::start(false).await;
-    // A node that is started again looks at the blocks behind its newest checkpoint only, and the others stay on the disk.
+    // A node that is started again looks at the blocks behind its newest checkpoint only, and the others stay on the
+    // disk.
     orderers.restart_with(&[("ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8")]).await;
     join_all(&orderers).await;
     let second = orderers.genesis_of(SECOND);
@@ -253,5 +256,6 @@ const SECOND: &str = "second";
 
 const DISK_BYTES: u32 = 64 << 20;
 
-/// Far more than four nodes under this load need, and far less than what would pile up without bounds on a machine for one.
+/// Far more than four nodes under this load need, and far less than what would pile up without bounds on a machine for
+/// one.
 const RESIDENT_BYTES_MAX: u64 = 512 << 20;

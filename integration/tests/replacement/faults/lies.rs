@@ -1,4 +1,4 @@
-//! What can be wrong with a block that somebody gives.
+//! The ways in which a served block can be wrong.
 
 use std::sync::Arc;
 

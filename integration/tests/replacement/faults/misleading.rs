@@ -1,8 +1,10 @@
-//! A node that gives wrong blocks to others that fetch some, in both ways in which they do: as one of the group that reads from a member, and with
-//! Deliver as a follower. Applications and peers get right ones: they show no certificate of a node.
+//! A malicious node that serves wrong blocks to nodes that fetch them.
 //!
-//! It has the blocks from any node but the one that asks, so it goes on when it is no consenter any more, which a real node would not. It lies in one
-//! way on each connection, and begins after some right answers.
+//! It covers both ways of fetching: as a group member, and over Deliver as a follower. Applications and peers get
+//! correct blocks, because they present no node's certificate.
+//!
+//! It takes the blocks from any node but the requester, so it continues when it is no longer a consenter, which a real
+//! node would not. Each connection gets one kind of forgery, after some correct answers.
 
 use std::convert::Infallible;
 use std::future::Future;

@@ -1,5 +1,7 @@
-//! What stands before a node that lies. The node itself is a real one and knows nothing of it: its door turns away or answers those whom the lie is for,
-//! and lets in everybody else.
+//! A proxy that makes a real node look malicious.
+//!
+//! The node itself is unmodified. The proxy refuses or answers the connections that the fault targets, and forwards all
+//! others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

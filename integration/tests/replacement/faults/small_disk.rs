@@ -20,8 +20,8 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Puts a file system of so many bytes over a folder, with what is in it. None, and a line that says so, if the system
-    /// does not let us.
+    /// Puts a file system of so many bytes over a folder, with what is in it. None, and a line that says so, if the
+    /// system does not let us.
     pub fn over(folder: &Path, bytes: u64) -> Option<Self> {
         let place = folder.with_extension("small");
         std::fs::create_dir_all(&place).unwrap();

@@ -56,7 +56,8 @@ impl Bare {
         Some(2 * self.opened - 1)
     }
 
-    /// Announces a message of `length` bytes and sends `sent` of them, which are empty fields that no envelope has. Stops if the server ends the stream.
+    /// Announces a message of `length` bytes and sends `sent` of them, which are empty fields that no envelope has.
+    /// Stops if the server ends the stream.
     pub async fn send(&mut self, stream: u32, length: usize, sent: usize) -> Option<()> {
         self.write_data(stream, &[&[0][..], &(length as u32).to_be_bytes()].concat()).await?;
         let piece = [0x1a, 0].repeat(32 << 10);

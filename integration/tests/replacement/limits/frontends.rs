@@ -1,4 +1,4 @@
-//! What the holder of a frontend's certificate can take of a node's memory and disk.
+//! Bounds the memory and disk that the holder of a frontend's certificate can consume.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! What readers of Deliver that stop can keep in a node's memory.
+//! Bounds the memory that stalled Deliver readers can hold in a node.
 
 use block_store::ledger::Ledger;
 use bytes::Bytes;
@@ -16,7 +16,8 @@ use super::{MIB, Node, limited};
 use crate::admin::get;
 use crate::orderers::CHANNEL;
 
-/// Every one is at another block, so that sharing saves nothing, and all ask at once. A block is longer than the window of its stream.
+/// Every one is at another block, so that sharing saves nothing, and all ask at once. A block is longer than the window
+/// of its stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block() {
     // No field begins with a 7: other bytes would be read as millions of them.
@@ -30,7 +31,8 @@ async fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block
     let is_all = |line: &str| line.starts_with("deliver_blocks_sent") && line.ends_with(&format!(" {BLOCKS}"));
     let are_sent = async || Ok(get(node.0.operations(1), "/metrics").await.text().lines().any(is_all));
     wait_until("all blocks are on their way", are_sent).await.unwrap();
-    // Less than the program and all blocks once. Beside the bound there are the cache, blocks being read, and what the allocator keeps.
+    // Less than the program and all blocks once. Beside the bound there are the cache, blocks being read, and what the
+    // allocator keeps.
     node.has_never_had(640);
     for (number, mut reader) in (1..).zip(readers) {
         let block = timeout(PATIENCE, reader.next()).await.unwrap().unwrap().unwrap();

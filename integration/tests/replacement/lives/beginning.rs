@@ -82,8 +82,8 @@ impl Life {
         self.orderers.change(1, &["endpoints", "--org", "OrdererOrg", "--set", &address]).await;
     }
 
-    /// A node is started for the first time when the others have gone on without it. Only if it has a block that none of them had does its operator
-    /// have to join it again.
+    /// A node is started for the first time when the others have gone on without it. Only if it has a block that none
+    /// of them had does its operator have to join it again.
     pub(super) async fn come_late(&mut self, id: u16, percent: [usize; 4]) {
         println!("life {}: node {id} comes", self.number);
         self.orderers.start_again(id).await;

@@ -1,7 +1,7 @@
-//! The procedures of OPERATIONS.md, read from the page and executed line by line.
+//! Executes the procedures of OPERATIONS.md line by line, as read from the page.
 //!
-//! A shell expands each line. `channel` is our tool and file commands are the system's. For `osnadmin`, `peer`, `curl` and `systemctl` the operator does
-//! what these would, so that a life needs neither Fabric nor systemd; a line that he does not know fails the life.
+//! A shell expands each line. `channel` is our tool and file commands are the system's. The test emulates `osnadmin`,
+//! `peer`, `curl` and `systemctl`, so that a life needs neither Fabric nor systemd. An unknown line fails the life.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What the number of a life stands for: what its nodes are like, how its channel begins, and what is done to it.
+//! Derives a life from its number: the setup of its nodes, the beginning of its channel, its steps.
 
 use fastrand::Rng;
 
@@ -42,7 +42,8 @@ pub enum Beginning {
     Joined,
     /// The last one has joined with a wrong one before the others come.
     WronglyJoined,
-    /// Orderers of Fabric left so many percent of a chain at each node. The last node may come only before a later step.
+    /// Orderers of Fabric left so many percent of a chain at each node. The last node may come only before a later
+    /// step.
     TakenOver { percent: [usize; 4], last_comes_before: Option<usize> },
 }
 
@@ -126,7 +127,8 @@ impl Plan {
         matches!(self.beginning, Beginning::TakenOver { .. })
     }
 
-    /// Keys are made for a life, with one to spare, unless signed blocks or a frontend tie it to those of the test data.
+    /// Keys are made for a life, with one to spare, unless signed blocks or a frontend tie it to those of the test
+    /// data.
     pub fn has_own_keys(&self) -> bool {
         !self.is_taken_over() && self.oddity != Oddity::BehindFrontend
     }

@@ -1,4 +1,4 @@
-//! What each step of a life does, as far as the group can bear it at that moment.
+//! Executes each step of a life, as far as the group can tolerate it at that moment.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -108,7 +108,8 @@ impl Life {
     }
 
     async fn join_with(&mut self, id: u16, with: With) {
-        // The beginning of a chain that was taken over is not this service's: a node that has lost its disk knows nothing of that.
+        // The beginning of a chain that was taken over is not this service's: a node that has lost its disk knows
+        // nothing of that.
         if with == With::NewestConfig || self.plan.is_taken_over() && self.wiped.contains(&id) {
             self.follow("join", id).await;
         } else {
@@ -178,7 +179,8 @@ impl Life {
         self.orderers.start_again(id).await;
     }
 
-    /// The ledger of a node ends with a block of another history. That may cost it the channel, which is joined again, and nothing else.
+    /// The ledger of a node ends with a block of another history. That may cost it the channel, which is joined again,
+    /// and nothing else.
     async fn plant_foreign_block(&mut self, id: u16) {
         let at = self.another(id);
         let served = self.orderers.blocks(at).await.unwrap();

@@ -31,8 +31,8 @@ impl Orderers {
         envelopes
     }
 
-    /// All nodes come to hold one chain, verified and equal, with each of these envelopes once in it; says how many blocks
-    /// the last of them has.
+    /// All nodes come to hold one chain, verified and equal, with each of these envelopes once in it; says how many
+    /// blocks the last of them has.
     pub async fn check_chain(&self, sent: &[Bytes]) -> u64 {
         self.check_chain_at(&[1, 2, 3, 4], sent).await
     }

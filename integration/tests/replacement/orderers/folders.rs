@@ -1,4 +1,4 @@
-//! What becomes of the folders of nodes: backed up, restored, lost, damaged, deleted in part.
+//! Faults in the folders of nodes: restored from a backup, lost, damaged, partly deleted.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;

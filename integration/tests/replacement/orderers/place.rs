@@ -14,7 +14,8 @@ use super::{CHANNEL, PLACES};
 use crate::fabric::release::Fabric;
 
 pub(super) struct Place {
-    /// Of node 1; the others behind it, then the administrators' ports, those of the operations endpoints, and places to move to.
+    /// Of node 1; the others behind it, then the administrators' ports, those of the operations endpoints, and places
+    /// to move to.
     pub(super) port: u16,
     pub(super) folder: TempDir,
     _turn: SemaphorePermit<'static>,

@@ -1,4 +1,6 @@
-//! What a later release has stored stops a node and stays as it is. What it says beside the known is passed over.
+//! Data of a later release.
+//!
+//! Stored data stops a node and stays unchanged. Unknown parts of messages are ignored.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,6 +1,7 @@
-//! The commands of docs/upgrading.md, read from the page.
+//! Executes the commands of docs/upgrading.md, as read from the page.
 //!
-//! A shell executes each line, with the machine's folders moved below that of the node. For `systemctl` and `curl` the test does what they would.
+//! A shell runs each line, with the system's folders mapped below the node's folder. The test emulates `systemctl` and
+//! `curl`.
 
 use std::fs;
 use std::process::Command;
