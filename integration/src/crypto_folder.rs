@@ -41,8 +41,7 @@ impl CryptoFolder {
     }
 
     /// The MSP, without private keys, of the organisation that has users.
-    #[must_use]
-    pub fn peers_msp(&self) -> PathBuf {
+    pub(crate) fn peers_msp(&self) -> PathBuf {
         self.0.join(format!("peerOrganizations/{PEER_DOMAIN}/msp"))
     }
 

@@ -83,7 +83,7 @@ impl LoopDisk {
     ///
     /// # Errors
     /// Somebody does.
-    pub async fn lose_power(&self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_power(&self) -> anyhow::Result<()> {
         self.unmount().await?;
         self.mount()
     }

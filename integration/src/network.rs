@@ -196,7 +196,7 @@ impl Network {
     ///
     /// # Errors
     /// The folder cannot be written.
-    pub fn store_on(&self, folder: &Path) -> anyhow::Result<()> {
+    pub(crate) fn store_on(&self, folder: &Path) -> anyhow::Result<()> {
         for id in self.ids() {
             let there = folder.join(id.to_string());
             fs::create_dir_all(&there)?;
@@ -209,7 +209,7 @@ impl Network {
     ///
     /// # Errors
     /// The system does not say which.
-    pub fn forget_ended(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn forget_ended(&mut self) -> anyhow::Result<()> {
         for id in self.running() {
             if self.nodes.get_mut(&id).map(Process::ended).transpose()?.flatten().is_some() {
                 self.nodes.remove(&id);

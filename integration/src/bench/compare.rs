@@ -11,33 +11,33 @@ use super::table::{Row, SCHEMA, TargetsTable, Unit};
 use super::{read_json, targets};
 
 /// Growth of a cost by more than this share is a regression.
-pub const TOLERATED: f64 = 0.10;
+pub(crate) const TOLERATED: f64 = 0.10;
 
 /// What has become of the processor time per envelope.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Comparison {
+pub(crate) struct Comparison {
     /// Rows that both tables have.
-    pub changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// Rows of the earlier table that have no figure now.
-    pub missing: Vec<String>,
+    pub(crate) missing: Vec<String>,
     /// Rows that have no figure in the earlier table.
-    pub new: Vec<String>,
+    pub(crate) new: Vec<String>,
 }
 
 /// One row in both tables.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Change {
+pub(crate) struct Change {
     /// Its name.
-    pub name: String,
+    pub(crate) name: String,
     /// The median then.
-    pub before: f64,
+    pub(crate) before: f64,
     /// The median now.
-    pub now: f64,
+    pub(crate) now: f64,
 }
 
 /// Why two tables say nothing about each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// A file of another version.
     #[error("schema {found}: this program compares schema {SCHEMA}")]
     Schema {
@@ -77,21 +77,18 @@ pub enum Refusal {
 
 impl Change {
     /// By which share it has grown; negative if it has become less.
-    #[must_use]
-    pub fn growth(&self) -> f64 {
+    pub(crate) fn growth(&self) -> f64 {
         self.now / self.before - 1.0
     }
 
-    /// Has it become worse?
-    #[must_use]
-    pub fn is_regression(&self) -> bool {
+    pub(crate) fn is_regression(&self) -> bool {
         self.growth() > TOLERATED
     }
 }
 
 impl Comparison {
     /// The rows that have become worse.
-    pub fn regressions(&self) -> impl Iterator<Item = &Change> {
+    pub(crate) fn regressions(&self) -> impl Iterator<Item = &Change> {
         self.changes.iter().filter(|change| change.is_regression())
     }
 }
@@ -100,7 +97,7 @@ impl Comparison {
 ///
 /// # Errors
 /// [`Refusal`]: they say nothing about each other.
-pub fn compare(before: &TargetsTable, now: &TargetsTable) -> Result<Comparison, Refusal> {
+pub(crate) fn compare(before: &TargetsTable, now: &TargetsTable) -> Result<Comparison, Refusal> {
     for table in [before, now] {
         if table.schema != SCHEMA {
             return Err(Refusal::Schema { found: table.schema });

@@ -33,8 +33,7 @@ impl MachineFacts {
     }
 
     /// Do figures of both mean the same? A kernel's release may change with an update of the system.
-    #[must_use]
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
         (self.processors, &self.model) == (other.processors, &other.model)
     }
 }

@@ -37,7 +37,6 @@ use serde::de::DeserializeOwned;
 pub use args::{
     BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, ScaleArgs, ScaleCurve, TargetsArgs,
 };
-pub use compare::{Comparison, Refusal, compare};
 pub use machine::MachineFacts;
 pub use numbers::{Line, Spread};
 pub use table::{Circumstances, Conditions, Goal, Row, SCHEMA, TargetsTable, Unit};

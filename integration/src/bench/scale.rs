@@ -21,43 +21,43 @@ use super::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ScaleReport {
+pub(crate) struct ScaleReport {
     /// [`SCHEMA`].
-    pub schema: u32,
+    pub(crate) schema: u32,
     /// What it ran on.
-    pub machine: MachineFacts,
+    pub(crate) machine: MachineFacts,
     /// What envelopes are, who checks them, what is on the disk when.
-    pub conditions: String,
+    pub(crate) conditions: String,
     /// Seconds of a point.
-    pub seconds: u64,
+    pub(crate) seconds: u64,
     /// In the order in which they were measured.
-    pub curves: Vec<Curve>,
+    pub(crate) curves: Vec<Curve>,
 }
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Curve {
+pub(crate) struct Curve {
     /// What x is.
-    pub against: String,
+    pub(crate) against: String,
     /// What else holds for its points.
-    pub conditions: String,
+    pub(crate) conditions: String,
     /// By x.
-    pub points: Vec<ScalePoint>,
+    pub(crate) points: Vec<ScalePoint>,
     /// Through the points that could be measured; none through less than two.
-    pub line: Option<Line>,
+    pub(crate) line: Option<Line>,
 }
 
 /// One measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ScalePoint {
+pub(crate) struct ScalePoint {
     /// How many.
-    pub x: f64,
+    pub(crate) x: f64,
     /// Mean over the nodes, microseconds; none if it could not be measured.
-    pub cpu_us_per_envelope: Option<f64>,
+    pub(crate) cpu_us_per_envelope: Option<f64>,
     /// Envelopes delivered a second.
-    pub delivered_per_s: Option<f64>,
+    pub(crate) delivered_per_s: Option<f64>,
     /// What went wrong.
-    pub failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
 /// Measures the curves and says what came out. Gives whether every point could be measured.

@@ -128,8 +128,7 @@ pub struct Circumstances {
 
 impl TargetsTable {
     /// Without rows, as of now.
-    #[must_use]
-    pub fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self {
             schema: SCHEMA,
             taken_at_unix_s: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
@@ -163,9 +162,7 @@ impl Row {
 }
 
 impl Goal {
-    /// Is it met by this figure?
-    #[must_use]
-    pub fn is_met_by(self, figure: f64) -> bool {
+    pub(crate) fn is_met_by(self, figure: f64) -> bool {
         match self {
             Self::AtMost(limit) => figure <= limit,
             Self::AtLeast(limit) => figure >= limit,

@@ -121,7 +121,7 @@ impl Outcome {
     ///
     /// # Errors
     /// What is wrong with the chain.
-    pub fn check_occurrences(&self, found: &BTreeMap<Key, usize>) -> anyhow::Result<()> {
+    pub(crate) fn check_occurrences(&self, found: &BTreeMap<Key, usize>) -> anyhow::Result<()> {
         let lost = self.acknowledged.iter().filter(|key| !found.contains_key(*key)).count();
         ensure!(lost == 0, "{lost} of {} acknowledged envelopes are in no block", self.acknowledged.len());
         let repeated = found.values().filter(|count| **count > 1).count();

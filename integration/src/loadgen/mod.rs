@@ -41,7 +41,6 @@ pub use metrics::sampler::ProcessShare;
 pub use metrics::stages::{ProcessStages, StageCost};
 pub use metrics::timeline::{Event, Tick};
 pub use mix::Mix;
-pub use plan::{ArgsError, Content, Extent, Pace, Plan, Signatures};
 pub use report::page::render_report;
 pub use report::{ChannelRates, Conditions, Counts, Machine, ProcessCost, Rates, Report};
 pub use sign::sign;

@@ -11,7 +11,7 @@ use super::mix::Mix;
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub(crate) enum Pace {
     /// When one of its stream has been delivered.
     ClosedLoop {
         /// Envelopes of a stream that are sent and not delivered.
@@ -28,7 +28,7 @@ pub enum Pace {
 
 /// How much is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub(crate) enum Extent {
     /// So many envelopes.
     Count(u64),
     /// As many as go through in this time.
@@ -39,7 +39,7 @@ pub enum Extent {
 
 /// How envelopes are signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signatures {
+pub(crate) enum Signatures {
     /// Each by itself.
     Fresh,
     /// All with the signature of the first.
@@ -48,12 +48,11 @@ pub enum Signatures {
 
 /// What is sent, and through what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub(crate) enum Content {
     /// Envelopes of a client, through Broadcast.
     Transactions {
         /// Bytes of the payload's data.
         data_bytes: usize,
-        /// How they are signed.
         signatures: Signatures,
     },
     /// Envelopes from a file, through Broadcast.
@@ -67,33 +66,31 @@ pub enum Content {
 
 /// What the arguments mean, apart from whom they are about.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// What is sent, and through what.
-    pub content: Content,
+    pub(crate) content: Content,
     /// What else is sent among it.
-    pub mix: Mix,
+    pub(crate) mix: Mix,
     /// When an envelope is sent.
-    pub pace: Pace,
-    /// How much is measured.
-    pub extent: Extent,
+    pub(crate) pace: Pace,
+    pub(crate) extent: Extent,
     /// What goes before.
-    pub warmup: Duration,
+    pub(crate) warmup: Duration,
     /// Broadcast streams to each frontend.
-    pub streams_per_frontend: usize,
+    pub(crate) streams_per_frontend: usize,
     /// Which frontends are sent to.
-    pub frontends: Frontends,
+    pub(crate) frontends: Frontends,
     /// Deliver streams of each channel.
-    pub receivers: usize,
+    pub(crate) receivers: usize,
     /// From one tick of the time line to the next.
-    pub tick: Duration,
+    pub(crate) tick: Duration,
     /// What is to be marked in the time line.
-    pub events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// Arguments that contradict each other, or what is there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ArgsError {
-    /// Nobody to load.
+pub(crate) enum ArgsError {
     #[error(
         "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp, --mspid and --channel"
     )]
@@ -121,7 +118,7 @@ impl LoadgenArgs {
     ///
     /// # Errors
     /// They contradict each other.
-    pub fn plan(&self) -> Result<Plan, ArgsError> {
+    pub(crate) fn plan(&self) -> Result<Plan, ArgsError> {
         let content = match (self.opaque, &self.from) {
             (Some(envelope_bytes), _) => Content::Opaque { envelope_bytes },
             (None, Some(_)) => Content::File,
@@ -168,7 +165,7 @@ impl Frontends {
     ///
     /// # Errors
     /// [`ArgsError::Frontends`].
-    pub fn of(self, known: usize) -> Result<usize, ArgsError> {
+    pub(crate) fn of(self, known: usize) -> Result<usize, ArgsError> {
         match self {
             Self::All => Ok(known),
             Self::First(asked) if asked.get() <= known => Ok(asked.get()),
@@ -177,8 +174,7 @@ impl Frontends {
     }
 
     /// How many frontends of this process, in front of so many nodes: `all` is one for each.
-    #[must_use]
-    pub const fn direct(self, nodes: usize) -> usize {
+    pub(crate) const fn direct(self, nodes: usize) -> usize {
         match self {
             Self::All => nodes,
             Self::First(asked) => asked.get(),

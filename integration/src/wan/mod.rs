@@ -21,7 +21,6 @@ use std::path::Path;
 use anyhow::Context as _;
 
 pub use args::{Command, FaultsArgs, LatencyArgs, SettingArgs, WanArgs};
-pub use outcome::{Fault, FaultsOutcome, LatencyOutcome, LeaderChange, SiteCourse, SiteLatency};
 
 /// Does what is asked for. Gives what should not be.
 ///
