@@ -1,4 +1,4 @@
-//! The administrators of a `dev` network, with the `channel` tool in their hands.
+//! Sends config updates to a `dev` network as its administrators, with the `channel` tool.
 
 use std::path::{Path, PathBuf};
 
@@ -14,12 +14,10 @@ use prost::Message as _;
 
 use crate::client::{self, blocks};
 use crate::crypto_folder::CryptoFolder;
+use crate::crypto_folder::Person;
 use crate::dev_network::DevNetwork;
 use crate::material;
 use crate::site::{NodeId, wait_until};
-
-/// An MSP folder and its MSP ID.
-pub type Person = (PathBuf, &'static str);
 
 /// Makes, signs and sends updates.
 #[derive(Clone, Copy, Debug)]

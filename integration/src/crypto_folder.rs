@@ -1,9 +1,9 @@
-//! Where cryptogen's layout keeps what: a folder of keys of one organisation with orderers and one with peers and users.
+//! Paths in a crypto folder of cryptogen's layout, with one orderer organisation and one peer organisation.
 
 use std::path::{Path, PathBuf};
 
-use crate::administration::Person;
-use crate::material::{ORDERER_MSP_ID, PEER_MSP_ID};
+/// An MSP folder and its MSP ID.
+pub type Person = (PathBuf, &'static str);
 
 /// The folder that holds `ordererOrganizations` and `peerOrganizations`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,8 +41,7 @@ impl CryptoFolder {
     }
 
     /// The MSP, without private keys, of the organisation that has users.
-    #[must_use]
-    pub fn peers_msp(&self) -> PathBuf {
+    pub(crate) fn peers_msp(&self) -> PathBuf {
         self.0.join(format!("peerOrganizations/{PEER_DOMAIN}/msp"))
     }
 
@@ -81,3 +80,8 @@ impl CryptoFolder {
 pub(crate) const ORDERER_DOMAIN: &str = "orderer.example.com";
 /// Domain of the organisation that has users.
 pub(crate) const PEER_DOMAIN: &str = "org1.example.com";
+
+/// The MSP of the organisation that runs the orderers.
+pub const ORDERER_MSP_ID: &str = "OrdererMSP";
+/// The MSP of the organisation that has users.
+pub const PEER_MSP_ID: &str = "Org1MSP";

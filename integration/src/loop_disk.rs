@@ -1,4 +1,6 @@
-//! A small disk of its own, as a file in memory: it can be full, its own medium can be, and it can lose its power.
+//! A small loop device on a file in memory, for injecting disk faults.
+//!
+//! Its file system or its backing store can fill up, and it can lose power.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +9,7 @@ use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 
 use crate::network::temporary_folder;
-use crate::site::POLL;
+use crate::process::POLL;
 
 /// A mounted file system. It is gone with this value.
 #[derive(Debug)]
@@ -81,7 +83,7 @@ impl LoopDisk {
     ///
     /// # Errors
     /// Somebody does.
-    pub async fn lose_power(&self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_power(&self) -> anyhow::Result<()> {
         self.unmount().await?;
         self.mount()
     }

@@ -1,17 +1,17 @@
-//! Four nodes as four processes, each of which can be killed, stopped and started again.
+//! Four nodes as four processes, each of which can be killed, stopped or restarted.
 //!
-//! Everything lies in a temporary folder. Networks run one at a time: tests share two processors. When a test fails the
-//! ends of all logs are printed and the folder is kept. Node 1 leads at first.
+//! All files are in a temporary folder. Networks run one at a time, because tests share two processors. When a test
+//! fails, the ends of all logs are printed and the folder is kept. Node 1 is the first leader.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::slice;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use fabric_channel::GenesisProfile;
 use replica_host::settings::WrittenSettings;
 use tempfile::TempDir;
@@ -21,8 +21,8 @@ use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
-use crate::process::{Process, read_log, tail};
-use crate::site::{Door, NodeId, PATIENCE, POLL, Site};
+use crate::process::{Process, read_log, tail, wait_until_ready};
+use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
 #[derive(Debug)]
@@ -57,8 +57,8 @@ impl Network {
         Self::prepare_of(&material::crypto(), settings, profile).await
     }
 
-    /// The same with the keys in this folder, laid out as cryptogen does, and the channel that `profile` describes for nodes at
-    /// and behind a port. Its users are those of the test data.
+    /// The same with the keys in this folder, laid out as cryptogen does, and the channel that `profile` describes for
+    /// nodes at and behind a port. Its users are those of the test data.
     ///
     /// # Errors
     /// As [`Network::prepare`].
@@ -74,20 +74,20 @@ impl Network {
         let port = free_ports(ORDERERS)?;
         let genesis = material::genesis_block(&profile(port)?)?;
         fs::write(folder.path().join("genesis.block"), &genesis)?;
-        let mut doors = BTreeMap::new();
+        let mut accesses = BTreeMap::new();
         for at in 0..ORDERERS {
             let id = NodeId::from(at) + 1;
             let of_node = folder.path().join(format!("o{id}"));
-            let door = Door {
+            let access = NodeAccess {
                 address: format!("127.0.0.1:{}", port + at),
                 authority: keys.tls_authority(),
                 broadcast_socket: of_node.join("broadcast.sock"),
                 status_socket: of_node.join("status.sock"),
             };
-            write_config(&of_node, &keys.orderer(id), &door, settings)?;
-            doors.insert(id, door);
+            write_config(&of_node, &keys.orderer(id), &access, settings)?;
+            accesses.insert(id, access);
         }
-        let site = Site { genesis, user: material::user(CHANNEL)?, doors };
+        let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         Ok(Self { site, folder, nodes: BTreeMap::new(), has_failed: false, _alone: alone })
     }
 
@@ -145,10 +145,8 @@ impl Network {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");
         }
-        let mut command = Command::new(program);
-        command.arg("node").arg("--config").arg(self.file(id, "node.toml"));
-        let process = Process::start(&format!("node {id}"), &mut command, &self.file(id, "node.log"))?;
-        self.nodes.insert(id, process);
+        let (config, log) = (self.file(id, "node.toml"), self.file(id, "node.log"));
+        self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, &config, &log)?);
         Ok(())
     }
 
@@ -198,7 +196,7 @@ impl Network {
     ///
     /// # Errors
     /// The folder cannot be written.
-    pub fn store_on(&self, folder: &Path) -> anyhow::Result<()> {
+    pub(crate) fn store_on(&self, folder: &Path) -> anyhow::Result<()> {
         for id in self.ids() {
             let there = folder.join(id.to_string());
             fs::create_dir_all(&there)?;
@@ -211,7 +209,7 @@ impl Network {
     ///
     /// # Errors
     /// The system does not say which.
-    pub fn forget_ended(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn forget_ended(&mut self) -> anyhow::Result<()> {
         for id in self.running() {
             if self.nodes.get_mut(&id).map(Process::ended).transpose()?.flatten().is_some() {
                 self.nodes.remove(&id);
@@ -226,8 +224,8 @@ impl Network {
         self.nodes.keys().copied().collect()
     }
 
-    /// Passes on what came of something done with this network. After an error the network is kept for a closer look, as
-    /// it is after a panic.
+    /// Passes on what came of something done with this network. After an error the network is kept for a closer look,
+    /// as it is after a panic.
     ///
     /// # Errors
     /// The error that is passed on.
@@ -263,17 +261,10 @@ impl Network {
     /// # Errors
     /// A node ends, or it takes too long.
     pub async fn wait_until_open(&mut self) -> anyhow::Result<()> {
-        let since = Instant::now();
-        for id in self.running() {
-            while !self.site.is_open(id).await {
-                if let Some(status) = self.nodes.get_mut(&id).map(Process::ended).transpose()?.flatten() {
-                    bail!("node {id} has ended: {status}\n{}", tail(&self.log(id), 20));
-                }
-                if since.elapsed() > PATIENCE {
-                    bail!("node {id} does not open the channel\n{}", tail(&self.log(id), 20));
-                }
-                tokio::time::sleep(POLL).await;
-            }
+        let deadline = Instant::now() + PATIENCE;
+        for (&id, process) in &mut self.nodes {
+            let is_open = wait_until_ready(slice::from_mut(process), deadline, || self.site.is_open(id)).await?;
+            ensure!(is_open, "node {id} does not open the channel\n{}", process.log_tail());
         }
         Ok(())
     }
@@ -310,9 +301,9 @@ pub fn temporary_folder() -> anyhow::Result<TempDir> {
     Ok(tempfile::Builder::new().prefix("ordering-").tempdir()?)
 }
 
-fn write_config(folder: &Path, keys: &Path, door: &Door, settings: &WrittenSettings) -> anyhow::Result<()> {
+fn write_config(folder: &Path, keys: &Path, access: &NodeAccess, settings: &WrittenSettings) -> anyhow::Result<()> {
     let config = toml::Table::from_iter([
-        ("listen_address".to_owned(), door.address.clone().into()),
+        ("listen_address".to_owned(), access.address.clone().into()),
         ("data_dir".to_owned(), DATA.into()),
         ("channels".to_owned(), vec!["../genesis.block"].into()),
         ("log".to_owned(), "info".into()),
@@ -323,7 +314,7 @@ fn write_config(folder: &Path, keys: &Path, door: &Door, settings: &WrittenSetti
         ),
         (
             "sockets".to_owned(),
-            table([("broadcast", path(&door.broadcast_socket)), ("status", path(&door.status_socket))]),
+            table([("broadcast", path(&access.broadcast_socket)), ("status", path(&access.status_socket))]),
         ),
         ("ordering".to_owned(), toml::Value::try_from(settings)?),
     ]);

@@ -1,4 +1,4 @@
-//! Which processors a process may use: what another program takes, and what is left.
+//! Processor affinity, to divide the processors between a competing program and the network.
 
 use std::fs;
 use std::process;
@@ -26,7 +26,7 @@ impl Processors {
     ///
     /// # Errors
     /// There is one only.
-    pub fn one_and_others(mut self) -> anyhow::Result<(Self, Self)> {
+    pub(crate) fn one_and_others(mut self) -> anyhow::Result<(Self, Self)> {
         ensure!(self.0.len() > 1, "this takes two processors");
         let one = self.0.pop().into_iter().collect();
         Ok((Self(one), self))

@@ -1,4 +1,4 @@
-//! A network as somebody outside sees it: where its nodes are reached, and what they say of themselves.
+//! A network as a client sees it: the endpoints of its nodes, with their status reports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use frontend_shim::process::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::operations::status::OrderingReport;
 
+use crate::process::POLL;
 use crate::verifier::Verifier;
 
 /// A node, by its id in the channel.
@@ -21,12 +22,12 @@ pub type NodeId = u32;
 pub struct Site {
     pub(crate) genesis: Bytes,
     pub(crate) user: EnvelopeFactory,
-    pub(crate) doors: BTreeMap<NodeId, Door>,
+    pub(crate) access: BTreeMap<NodeId, NodeAccess>,
 }
 
-/// Where one node is reached.
+/// The address and the sockets of one node or standalone frontend.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct NodeAccess {
     /// `host:port`.
     pub(crate) address: String,
     /// The authority of its server certificate, PEM.
@@ -39,13 +40,13 @@ impl Site {
     /// All ids.
     #[must_use]
     pub fn ids(&self) -> Vec<NodeId> {
-        self.doors.keys().copied().collect()
+        self.access.keys().copied().collect()
     }
 
     /// Where a node listens, `host:port`.
     #[must_use]
     pub fn address(&self, id: NodeId) -> String {
-        self.doors.get(&id).map(|door| door.address.clone()).unwrap_or_default()
+        self.access.get(&id).map(|access| access.address.clone()).unwrap_or_default()
     }
 
     /// How clients reach a node.
@@ -53,8 +54,8 @@ impl Site {
     /// # Errors
     /// There is no such node, or the authority's certificate cannot be read.
     pub fn endpoint(&self, id: NodeId) -> anyhow::Result<Endpoint> {
-        let door = self.door(id)?;
-        Ok(Endpoint::tls(&door.address, &door.authority, None)?)
+        let access = self.access(id)?;
+        Ok(Endpoint::tls(&access.address, &access.authority, None)?)
     }
 
     /// How programs on the same machine reach a node.
@@ -62,7 +63,7 @@ impl Site {
     /// # Errors
     /// There is no such node.
     pub fn unix_endpoint(&self, id: NodeId) -> anyhow::Result<Endpoint> {
-        Ok(Endpoint::unix(&self.door(id)?.broadcast_socket))
+        Ok(Endpoint::unix(&self.access(id)?.broadcast_socket))
     }
 
     /// The Unix socket of a node's status.
@@ -70,7 +71,7 @@ impl Site {
     /// # Errors
     /// There is no such node.
     pub fn status_socket(&self, id: NodeId) -> anyhow::Result<&Path> {
-        Ok(&self.door(id)?.status_socket)
+        Ok(&self.access(id)?.status_socket)
     }
 
     /// Somebody whom the channel knows.
@@ -185,8 +186,8 @@ impl Site {
         pending
     }
 
-    fn door(&self, id: NodeId) -> anyhow::Result<&Door> {
-        self.doors.get(&id).with_context(|| format!("there is no node {id}"))
+    fn access(&self, id: NodeId) -> anyhow::Result<&NodeAccess> {
+        self.access.get(&id).with_context(|| format!("there is no node {id}"))
     }
 }
 
@@ -216,7 +217,6 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
 /// How long a test waits for what should take a second or two.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) const POLL: Duration = Duration::from_millis(50);
 /// Longer than an open cut waits to be cut by time.
 const QUIET_AFTER: Duration = Duration::from_millis(700);
 /// Longer than anything that a node does again and again when it waits for something.

@@ -1,8 +1,7 @@
-//! A frontend as a process of its own, in front of the nodes of a network.
+//! A standalone frontend process in front of the nodes of a network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::Context as _;
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
@@ -15,7 +14,7 @@ use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
 use crate::process::Process;
-use crate::site::{Door, Site};
+use crate::site::{NodeAccess, Site};
 
 /// The frontend; it is killed when this is dropped.
 #[derive(Debug)]
@@ -71,9 +70,8 @@ impl StandaloneFrontend {
         if let Some(process) = self.process.take() {
             process.kill()?;
         }
-        let mut command = Command::new(program);
-        command.arg("--config").arg(self.file("frontend.toml"));
-        self.process = Some(Process::start("frontend-shim", &mut command, &self.file("frontend.log"))?);
+        let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));
+        self.process = Some(Process::start_frontend("frontend-shim", program, &config, &log)?);
         Ok(())
     }
 
@@ -90,9 +88,14 @@ impl StandaloneFrontend {
     }
 
     /// Clients reach it as they reach a node.
-    pub(crate) fn door(&self) -> Door {
+    pub(crate) fn access(&self) -> NodeAccess {
         let (broadcast_socket, status_socket) = (self.file("frontend.sock"), self.file("status.sock"));
-        Door { address: self.tls_address(), authority: material::tls_authority(), broadcast_socket, status_socket }
+        NodeAccess {
+            address: self.tls_address(),
+            authority: material::tls_authority(),
+            broadcast_socket,
+            status_socket,
+        }
     }
 
     /// Where it listens with TLS.

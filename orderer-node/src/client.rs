@@ -1,24 +1,29 @@
-//! Fabric's own interface from the other side: signed envelopes in by Broadcast, blocks out by Deliver, and how long it
-//! took in between. A node follows channels with it; `dev`, tests and the load generator drive load.
+//! A client of Fabric's Broadcast and Deliver services.
 //!
-//! Four parts. [`EnvelopeFactory`] signs as a client of the channel.
-//! [`BroadcastClient`] keeps many envelopes of one stream in flight. [`DeliverClient`] yields blocks.
-//! [`LatencyRecorder`] pairs what was submitted with what was delivered. [`OpenLoop`] puts them together: envelopes fall
-//! due at a rate, whatever becomes of the ones before, and latency counts from the moment they were due.
+//! A node uses it to follow channels. `dev`, the tests and the load generator use it to send load.
+//!
+//! - [`EnvelopeFactory`] signs envelopes as a client of the channel.
+//! - [`BroadcastClient`] keeps many envelopes in flight on one stream.
+//! - [`DeliverClient`] yields blocks.
+//! - [`LatencyRecorder`] matches submitted envelopes with delivered ones.
+//! - [`OpenLoop`] sends envelopes at a fixed rate, regardless of earlier ones. Latency counts from the due time.
 
 mod broadcast;
 mod connection;
 mod deliver;
 mod envelopes;
-mod lane;
+mod histogram;
 mod latency;
 mod limits;
 mod open_loop;
+mod seek;
 
 pub use broadcast::{Answer, BroadcastClient, Pending};
 pub use connection::{ClientError, Connection, Endpoint};
-pub use deliver::{Content, DeliverClient, Position, Seek};
+pub use deliver::DeliverClient;
 pub use envelopes::EnvelopeFactory;
-pub use latency::{EnvelopeKey, Latencies, LatencyRecorder, Unaccounted};
-pub use limits::{OUTSTANDING_MAX, STREAM_OUTSTANDING_MAX};
+pub use histogram::{Latencies, LatencyHistogram};
+pub use latency::{EnvelopeKey, LatencyRecorder, Unaccounted};
+pub use limits::{LATENCY_MAX, OUTSTANDING_MAX, STREAM_OUTSTANDING_MAX};
 pub use open_loop::{LoadCounts, LoadPlan, OpenLoop};
+pub use seek::{Content, Position, Seek};

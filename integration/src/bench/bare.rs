@@ -1,20 +1,20 @@
-//! Nodes that serve no clients: the network that `dev` has prepared, started again without embedded frontends.
+//! Restarts a network that `dev` has prepared, without embedded frontends.
 //!
-//! `dev` follows its nodes as a client, so it needs the frontends in them. What an ordering node alone costs is measured without.
+//! `dev` follows its nodes as a client, so it needs their frontends. The cost of an ordering node alone is measured
+//! without them.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::Context as _;
 use orderer_node::dev::NetworkFile;
 use toml::Table;
 
-use super::network::program;
+use crate::binary;
 use crate::process::Process;
 
-/// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is `network`'s
-/// content.
+/// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is
+/// `network`'s content.
 ///
 /// # Errors
 /// A configuration cannot be changed, or a process not started.
@@ -22,14 +22,13 @@ pub(super) fn start(network: &Path, file: &mut NetworkFile) -> anyhow::Result<Ve
     let mut processes = Vec::new();
     for node in &mut file.nodes {
         serve_no_clients(&node.config).with_context(|| node.config.display().to_string())?;
-        let mut command = Command::new(program("orderer-node")?);
-        let process = Process::start(&node.name, command.arg("node").arg("--config").arg(&node.config), &node.log)?;
+        let process = Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)?;
         node.pid = process.id();
         processes.push(process);
     }
     for frontend in &mut file.frontends {
-        let mut command = Command::new(program("frontend-shim")?);
-        let process = Process::start(&frontend.name, command.arg("--config").arg(&frontend.config), &frontend.log)?;
+        let program = binary::beside("frontend-shim")?;
+        let process = Process::start_frontend(&frontend.name, &program, &frontend.config, &frontend.log)?;
         frontend.pid = process.id();
         processes.push(process);
     }

@@ -1,4 +1,4 @@
-//! What a measurement was made on.
+//! The description of the machine that a measurement ran on.
 
 use std::fmt;
 use std::fs;
@@ -33,8 +33,7 @@ impl MachineFacts {
     }
 
     /// Do figures of both mean the same? A kernel's release may change with an update of the system.
-    #[must_use]
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
         (self.processors, &self.model) == (other.processors, &other.model)
     }
 }

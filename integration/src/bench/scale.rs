@@ -1,7 +1,10 @@
-//! `bench scale`: processor time per envelope per node against nodes, channels, receivers and the length of the chain.
+//! `bench scale`: how a node's processor time per envelope grows.
 //!
-//! Each curve comes with a straight line through its points: flat, or linear with a slope that is said. All processes are real
-//! and share this machine; what one of them waits for another is no processor time.
+//! It varies the nodes, the channels, the receivers and the length of the chain. Each curve gets a fitted line whose
+//! slope is reported. All processes are real and share this machine; time spent waiting for each other is not processor
+//! time.
+
+mod html;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,47 +17,47 @@ use super::network::{DevProcess, NetworkPlan};
 use super::numbers::Line;
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use super::{html, write_json, write_text};
+use super::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ScaleReport {
+pub(crate) struct ScaleReport {
     /// [`SCHEMA`].
-    pub schema: u32,
+    pub(crate) schema: u32,
     /// What it ran on.
-    pub machine: MachineFacts,
+    pub(crate) machine: MachineFacts,
     /// What envelopes are, who checks them, what is on the disk when.
-    pub conditions: String,
+    pub(crate) conditions: String,
     /// Seconds of a point.
-    pub seconds: u64,
+    pub(crate) seconds: u64,
     /// In the order in which they were measured.
-    pub curves: Vec<Curve>,
+    pub(crate) curves: Vec<Curve>,
 }
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Curve {
+pub(crate) struct Curve {
     /// What x is.
-    pub against: String,
+    pub(crate) against: String,
     /// What else holds for its points.
-    pub conditions: String,
+    pub(crate) conditions: String,
     /// By x.
-    pub points: Vec<ScalePoint>,
+    pub(crate) points: Vec<ScalePoint>,
     /// Through the points that could be measured; none through less than two.
-    pub line: Option<Line>,
+    pub(crate) line: Option<Line>,
 }
 
 /// One measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ScalePoint {
+pub(crate) struct ScalePoint {
     /// How many.
-    pub x: f64,
+    pub(crate) x: f64,
     /// Mean over the nodes, microseconds; none if it could not be measured.
-    pub cpu_us_per_envelope: Option<f64>,
+    pub(crate) cpu_us_per_envelope: Option<f64>,
     /// Envelopes delivered a second.
-    pub delivered_per_s: Option<f64>,
+    pub(crate) delivered_per_s: Option<f64>,
     /// What went wrong.
-    pub failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
 /// Measures the curves and says what came out. Gives whether every point could be measured.
@@ -80,7 +83,7 @@ pub(super) async fn run(args: &ScaleArgs) -> anyhow::Result<bool> {
         write_json(&report, file)?;
     }
     if let Some(file) = &args.point.html {
-        write_text(&html::scale(&report), file)?;
+        write_text(&html::page(&report), file)?;
     }
     let mut points = report.curves.iter().flat_map(|curve| &curve.points);
     Ok(points.all(|point| point.failures.is_empty()))
@@ -134,8 +137,8 @@ async fn with_receivers(args: &ScaleArgs, count: u64) -> anyhow::Result<Outcome>
 
 /// Lengthens the chain with blocks of one envelope until it has `blocks`, and measures then.
 ///
-/// Whatever `--payload` says, envelopes are signed and go through a frontend that keeps its ledger: one in the load generator
-/// would begin with an empty one each time, and fetch the whole chain first.
+/// Whatever `--payload` says, envelopes are signed and go through a frontend that keeps its ledger: one in the load
+/// generator would begin with an empty one each time, and fetch the whole chain first.
 async fn with_ledger(args: &ScaleArgs, blocks: u64, growing: &mut Option<DevProcess>) -> anyhow::Result<Outcome> {
     let kept = ScaleArgs { point: PointArgs { payload: PayloadKind::Real, ..args.point.clone() }, ..args.clone() };
     let network = match growing {
@@ -221,7 +224,7 @@ fn text(report: &ScaleReport) -> String {
 }
 
 /// The slope for one more, or for a thousand more of what there are many of.
-pub(super) fn describe(line: Option<Line>, against: &str) -> String {
+fn describe(line: Option<Line>, against: &str) -> String {
     let Some(Line { slope, intercept, r_squared }) = line else { return "too few points for a line\n".to_owned() };
     let is_long = against == self::against(ScaleCurve::Ledger);
     let (slope, more) = if is_long { (1000.0 * slope, "1000 ") } else { (slope, "one of the ") };

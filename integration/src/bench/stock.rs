@@ -1,12 +1,12 @@
-//! Fabric's own orderers under the same load: SmartBFT with four nodes, etcdraft with three.
+//! Runs Fabric's own orderers under the same load: SmartBFT with four nodes, etcdraft with three.
 //!
-//! They read the sample `orderer.yaml` of their release, with what must differ between nodes in the environment.
+//! They read the sample `orderer.yaml` of their release. Settings that differ between nodes come from the environment.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use tempfile::TempDir;
@@ -20,7 +20,7 @@ use crate::crypto_folder::CryptoFolder;
 use crate::fabric::{BlockSigners, FabricNetwork, cryptogen, raft_genesis};
 use crate::material::{self, Cutting, ORDERER_MSP_ID};
 use crate::ports::free_ports;
-use crate::process::{Process, tail};
+use crate::process::Process;
 
 /// What orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,15 +133,8 @@ impl StockOrderers {
         let since = Instant::now();
         for orderer in &mut self.orderers {
             while !orderer.log().contains(SERVING) {
-                if let Some(status) = orderer.ended()? {
-                    bail!("{} has ended: {status}\n{}", orderer.name(), tail(&orderer.log(), LOG_LINES));
-                }
-                ensure!(
-                    since.elapsed() < PATIENCE,
-                    "{} does not serve\n{}",
-                    orderer.name(),
-                    tail(&orderer.log(), LOG_LINES)
-                );
+                orderer.ensure_running()?;
+                ensure!(since.elapsed() < PATIENCE, "{} does not serve\n{}", orderer.name(), orderer.log_tail());
                 sleep(POLL).await;
             }
         }
@@ -150,17 +143,17 @@ impl StockOrderers {
 
     /// A leader is elected first, and then known to all.
     async fn wait_until_open(&self) -> anyhow::Result<()> {
-        let Target { doors, tls_ca, msp_dir, msp_id, .. } = &self.target;
+        let Target { endpoints, tls_ca, msp_dir, msp_id, .. } = &self.target;
         let user = EnvelopeFactory::load(ChannelId::new(CHANNEL)?, msp_dir, msp_id)?;
         let since = Instant::now();
-        for door in doors {
-            let endpoint = Endpoint::tls(door, tls_ca, None)?;
+        for address in endpoints {
+            let endpoint = Endpoint::tls(address, tls_ca, None)?;
             loop {
                 let tried = timeout(ANSWER_PATIENCE, broadcast(&endpoint, [user.transaction_of_size(10)])).await;
                 if let Ok(Ok(())) = tried {
                     break;
                 }
-                ensure!(since.elapsed() < PATIENCE, "{door} takes no envelopes: {tried:?}");
+                ensure!(since.elapsed() < PATIENCE, "{address} takes no envelopes: {tried:?}");
                 sleep(POLL).await;
             }
         }
@@ -201,7 +194,7 @@ impl Setup<'_> {
         let (msp_dir, msp_id) = self.keys.user();
         Target {
             network_file: None,
-            doors: (1..=self.nodes).map(|id| self.address(id)).collect(),
+            endpoints: (1..=self.nodes).map(|id| self.address(id)).collect(),
             tls_ca: self.keys.tls_authority(),
             msp_dir,
             msp_id: msp_id.to_owned(),
@@ -266,7 +259,6 @@ const SERVING: &str = "Beginning to serve requests";
 const POLL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(60);
 const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-const LOG_LINES: usize = 20;
 
 #[cfg(test)]
 mod tests {

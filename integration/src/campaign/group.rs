@@ -1,4 +1,4 @@
-//! What campaigns ask of the ordering group, and do with it.
+//! Operations on the ordering group that campaigns share.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,7 +9,8 @@ use prost::Message as _;
 use serde_json::Value;
 
 use crate::network::Network;
-use crate::site::{NodeId, PATIENCE, POLL, Site, section, wait_until};
+use crate::process::POLL;
+use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
 
 /// The regency that nodes are in, and who leads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,8 +79,8 @@ pub(super) async fn all_linked(site: &Site) -> anyhow::Result<()> {
     .await
 }
 
-/// Shows, under load, that a node takes part again: without a follower that is killed for it no block comes to be, unless
-/// this node votes for and signs it. The follower is started again and catches up.
+/// Shows, under load, that a node takes part again: without a follower that is killed for it no block comes to be,
+/// unless this node votes for and signs it. The follower is started again and catches up.
 ///
 /// # Errors
 /// No block comes, or it is signed by others.

@@ -1,4 +1,4 @@
-//! A client of a peer's gateway: it has transactions endorsed, submitted, and waits until they are committed.
+//! A client of a peer's gateway, which takes a transaction from endorsement to commit.
 
 use std::time::SystemTime;
 
@@ -21,7 +21,7 @@ use super::messages::{
     ChaincodeSpec, CommitStatusRequest, CommitStatusResponse, EndorseResponse, EvaluateResponse, Proposal,
     ProposalRequest, SignedCommitStatusRequest, SignedProposal, SubmitRequest, SubmitResponse,
 };
-use crate::administration::Person;
+use crate::crypto_folder::Person;
 
 /// Calls one chaincode of one channel as somebody.
 #[derive(Clone, Debug)]

@@ -1,14 +1,14 @@
-//! The commands of the program: one load, or several at different rates, and what is written about them.
+//! Runs the command: one load, or several at different rates.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 
 use super::args::LoadgenArgs;
+use super::metrics::timeline::csv;
 use super::report::Report;
-use super::report_text::table_of_rates;
+use super::report::text::table_of_rates;
 use super::run::Load;
-use super::timeline::csv;
 
 /// Loads an ordering service, prints what came out, and gives it. What should not be is among its failures.
 ///

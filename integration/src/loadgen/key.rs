@@ -1,7 +1,8 @@
-//! What an envelope is recognised by in a block.
+//! The key that identifies an envelope in a block.
 //!
-//! Half of a SHA-256 tells any envelope from any other; one made here with a number in it is known by the number, which
-//! costs nothing to read. Both are spread evenly or count up, so they need no hash function against attackers.
+//! Half of a SHA-256 distinguishes any two envelopes. An envelope that was generated here with a number is identified
+//! by that number, which is cheaper to read. Both kinds are uniform or sequential, so maps need no hash function that
+//! resists attackers.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -9,11 +10,11 @@ use sha2::{Digest as _, Sha256};
 
 /// What an envelope is recognised by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Key(u128);
+pub(crate) struct Key(u128);
 
 impl Key {
     /// The key of any envelope.
-    pub(super) fn of(envelope: &[u8]) -> Self {
+    pub(crate) fn of(envelope: &[u8]) -> Self {
         let digest = Sha256::digest(envelope);
         let mut half = [0; 16];
         half.copy_from_slice(&digest[..16]);
@@ -21,17 +22,17 @@ impl Key {
     }
 
     /// The key of an envelope with this number, of this channel.
-    pub(super) const fn of_number(number: u64, channel: u16) -> Self {
+    pub(crate) const fn of_number(number: u64, channel: u16) -> Self {
         Self((channel as u128) << 64 | number as u128)
     }
 }
 
 /// Hashes keys for the tables of this process.
-pub(super) type KeyHash = BuildHasherDefault<KeyHasher>;
+pub(crate) type KeyHash = BuildHasherDefault<KeyHasher>;
 
 /// One multiplication: see the head of the file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct KeyHasher(u64);
+pub(crate) struct KeyHasher(u64);
 
 impl Hasher for KeyHasher {
     fn finish(&self) -> u64 {

@@ -1,27 +1,17 @@
-//! What is to be done ([`Plan`]): the meaning of the arguments, apart from whom they are about.
+//! The [`Plan`] of a load: the meaning of the arguments, apart from the target.
 
 use std::num::NonZeroUsize;
-use std::str::FromStr;
 use std::time::Duration;
 
 use orderer_node::client::STREAM_OUTSTANDING_MAX;
 
-use super::args::LoadgenArgs;
+use super::args::{Frontends, LoadgenArgs};
+use super::metrics::timeline::Event;
 use super::mix::Mix;
-use super::timeline::Event;
-
-/// Which frontends are sent to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Frontends {
-    /// All of them.
-    All,
-    /// So many, in the order in which they are known.
-    First(NonZeroUsize),
-}
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub(crate) enum Pace {
     /// When one of its stream has been delivered.
     ClosedLoop {
         /// Envelopes of a stream that are sent and not delivered.
@@ -38,7 +28,7 @@ pub enum Pace {
 
 /// How much is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub(crate) enum Extent {
     /// So many envelopes.
     Count(u64),
     /// As many as go through in this time.
@@ -49,7 +39,7 @@ pub enum Extent {
 
 /// How envelopes are signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signatures {
+pub(crate) enum Signatures {
     /// Each by itself.
     Fresh,
     /// All with the signature of the first.
@@ -58,12 +48,11 @@ pub enum Signatures {
 
 /// What is sent, and through what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub(crate) enum Content {
     /// Envelopes of a client, through Broadcast.
     Transactions {
         /// Bytes of the payload's data.
         data_bytes: usize,
-        /// How they are signed.
         signatures: Signatures,
     },
     /// Envelopes from a file, through Broadcast.
@@ -77,33 +66,31 @@ pub enum Content {
 
 /// What the arguments mean, apart from whom they are about.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// What is sent, and through what.
-    pub content: Content,
+    pub(crate) content: Content,
     /// What else is sent among it.
-    pub mix: Mix,
+    pub(crate) mix: Mix,
     /// When an envelope is sent.
-    pub pace: Pace,
-    /// How much is measured.
-    pub extent: Extent,
+    pub(crate) pace: Pace,
+    pub(crate) extent: Extent,
     /// What goes before.
-    pub warmup: Duration,
+    pub(crate) warmup: Duration,
     /// Broadcast streams to each frontend.
-    pub streams_per_frontend: usize,
+    pub(crate) streams_per_frontend: usize,
     /// Which frontends are sent to.
-    pub frontends: Frontends,
+    pub(crate) frontends: Frontends,
     /// Deliver streams of each channel.
-    pub receivers: usize,
+    pub(crate) receivers: usize,
     /// From one tick of the time line to the next.
-    pub tick: Duration,
+    pub(crate) tick: Duration,
     /// What is to be marked in the time line.
-    pub events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// Arguments that contradict each other, or what is there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ArgsError {
-    /// Nobody to load.
+pub(crate) enum ArgsError {
     #[error(
         "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp, --mspid and --channel"
     )]
@@ -131,7 +118,7 @@ impl LoadgenArgs {
     ///
     /// # Errors
     /// They contradict each other.
-    pub fn plan(&self) -> Result<Plan, ArgsError> {
+    pub(crate) fn plan(&self) -> Result<Plan, ArgsError> {
         let content = match (self.opaque, &self.from) {
             (Some(envelope_bytes), _) => Content::Opaque { envelope_bytes },
             (None, Some(_)) => Content::File,
@@ -178,7 +165,7 @@ impl Frontends {
     ///
     /// # Errors
     /// [`ArgsError::Frontends`].
-    pub fn of(self, known: usize) -> Result<usize, ArgsError> {
+    pub(crate) fn of(self, known: usize) -> Result<usize, ArgsError> {
         match self {
             Self::All => Ok(known),
             Self::First(asked) if asked.get() <= known => Ok(asked.get()),
@@ -187,24 +174,10 @@ impl Frontends {
     }
 
     /// How many frontends of this process, in front of so many nodes: `all` is one for each.
-    #[must_use]
-    pub const fn direct(self, nodes: usize) -> usize {
+    pub(crate) const fn direct(self, nodes: usize) -> usize {
         match self {
             Self::All => nodes,
             Self::First(asked) => asked.get(),
-        }
-    }
-}
-
-impl FromStr for Frontends {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match (text, text.parse::<NonZeroUsize>()) {
-            ("all", _) => Ok(Self::All),
-            (_, Ok(count)) if count.get() <= FRONTENDS_MAX => Ok(Self::First(count)),
-            (_, Ok(_)) => Err(format!("more than {FRONTENDS_MAX}")),
-            _ => Err("neither `all` nor a number of frontends".to_owned()),
         }
     }
 }
@@ -215,7 +188,6 @@ const OUTSTANDING_USUAL: NonZeroUsize = NonZeroUsize::new(50).expect("not zero")
 /// Twenty blocks of 100: enough that a frontend of this process never waits for the nodes.
 const OUTSTANDING_DIRECT_USUAL: NonZeroUsize = NonZeroUsize::new(2000).expect("not zero");
 const SECONDS_USUAL: u64 = 10;
-const FRONTENDS_MAX: usize = 1_000;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

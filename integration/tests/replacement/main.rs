@@ -1,41 +1,24 @@
-//! The program `orderer` in the place of Fabric's: started from an `orderer.yaml` and ORDERER_* variables alone, its channels
-//! administered over the participation API. Where Fabric's own programs are at hand, `osnadmin` does it, and a peer follows.
+//! Tests of `orderer` as a drop-in replacement for Fabric's.
+//!
+//! It starts from an `orderer.yaml` and ORDERER_* variables alone, and its channels are administered over the
+//! participation API. Where Fabric's programs are available, `osnadmin` does that and a peer follows the channel.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
 mod admin;
-mod block_validation;
 mod caller;
+mod channels;
 mod clients;
-mod consenters;
-mod disks;
-mod door;
-mod folders;
-mod later_release;
-mod levels;
-mod lies;
-mod life;
+mod fabric;
+mod faults;
 mod limits;
 mod lives;
-mod misleading;
-mod new_tls;
 mod node_sdk;
 mod orderers;
-mod osnadmin;
-mod real_peer;
-mod real_succession;
-mod release;
 mod released;
-mod renewal;
-mod rest;
 mod rights;
 mod settings;
-mod small_disk;
-mod stage;
-mod succession;
-mod takeover;
-mod transactions;
-mod upgrading;
+mod upgrades;
 
 use nix::sys::signal::Signal;
 use serde_json::json;

@@ -1,7 +1,8 @@
-//! Fabric's Node SDK, whose gRPC, TLS and signatures are nobody's here, as a client of the `orderer` processes.
+//! Fabric's Node SDK as a client of the `orderer` processes, with independent implementations of gRPC, TLS and
+//! signatures.
 //!
-//! It needs Node. The crate `fabric-sdk` would not, but is built with `protoc` and brings the TLS library `ring`, which
-//! `deny.toml` refuses.
+//! It needs Node. The crate `fabric-sdk` would not, but it is built with `protoc` and brings in the TLS library `ring`,
+//! which `deny.toml` refuses.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,9 +17,9 @@ use prost::Message as _;
 use serde_json::{Value, json};
 
 use crate::admin::join;
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
 use crate::orderers::{CHANNEL, Orderers};
-use crate::release::Fabric;
-use crate::stage::Stage;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_sdk_submits_to_one_orderer_and_has_the_same_chain_from_another() {

@@ -1,11 +1,8 @@
-//! A Deliver stream (contract 1.4).
+//! A Deliver stream (docs/fabric-contract.md#deliver).
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::orderer::deliver_response::Type as Response;
-use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
-use fabric_proto::orderer::seek_position::Type as PositionType;
-use fabric_proto::orderer::{SeekInfo, SeekNewest, SeekNextCommit, SeekOldest, SeekPosition, SeekSpecified};
 use frontend_shim::api::client::deliver_response;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,43 +10,9 @@ use tonic::Streaming;
 
 use super::connection::{ClientError, Connection};
 use super::envelopes::EnvelopeFactory;
+use super::seek::Seek;
 
-/// A place in a chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Position {
-    /// Block 0.
-    Oldest,
-    /// The last block there is.
-    Newest,
-    /// The block that comes next.
-    NextCommit,
-    /// This block.
-    Number(u64),
-    /// As an end only: never.
-    Never,
-}
-
-/// Whether blocks come whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
-    /// Yes.
-    Blocks,
-    /// Without data, except configuration blocks.
-    HeadersWithSignatures,
-}
-
-/// A range of blocks. Blocks that are not there yet are waited for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seek {
-    /// The first block.
-    pub from: Position,
-    /// The last block.
-    pub to: Position,
-    /// What to send of each.
-    pub content: Content,
-}
-
-/// A Deliver stream. Several ranges can be asked for, one after another.
+/// A Deliver stream. It can request several ranges, one after another.
 #[derive(Debug)]
 pub struct DeliverClient {
     connection: Connection,
@@ -58,56 +21,8 @@ pub struct DeliverClient {
     responses: Streaming<Bytes>,
 }
 
-impl Seek {
-    /// Whole blocks from a number on, without end.
-    #[must_use]
-    pub const fn from(number: u64) -> Self {
-        Self { from: Position::Number(number), to: Position::Never, content: Content::Blocks }
-    }
-
-    /// Whole blocks from one number to another, both included.
-    #[must_use]
-    pub const fn range(from: u64, to: u64) -> Self {
-        Self { from: Position::Number(from), to: Position::Number(to), content: Content::Blocks }
-    }
-
-    /// The same range with other content.
-    #[must_use]
-    pub const fn with_content(mut self, content: Content) -> Self {
-        self.content = content;
-        self
-    }
-
-    pub(super) fn message(&self) -> SeekInfo {
-        let content = match self.content {
-            Content::Blocks => SeekContentType::Block,
-            Content::HeadersWithSignatures => SeekContentType::HeaderWithSig,
-        };
-        SeekInfo {
-            start: Some(self.from.message()),
-            stop: Some(self.to.message()),
-            behavior: SeekBehavior::BlockUntilReady.into(),
-            error_response: SeekErrorResponse::Strict.into(),
-            content_type: content.into(),
-        }
-    }
-}
-
-impl Position {
-    fn message(self) -> SeekPosition {
-        let kind = match self {
-            Self::Oldest => PositionType::Oldest(SeekOldest {}),
-            Self::Newest => PositionType::Newest(SeekNewest {}),
-            Self::NextCommit => PositionType::NextCommit(SeekNextCommit {}),
-            Self::Number(number) => PositionType::Specified(SeekSpecified { number }),
-            Self::Never => PositionType::Specified(SeekSpecified { number: u64::MAX }),
-        };
-        SeekPosition { r#type: Some(kind) }
-    }
-}
-
 impl DeliverClient {
-    /// Opens a stream and asks for a range, signed by `factory`.
+    /// Opens a stream and requests a range, signed by `factory`.
     ///
     /// # Errors
     /// The stream cannot be opened.
@@ -120,7 +35,7 @@ impl DeliverClient {
         Ok(Self { connection: connection.clone(), factory: factory.clone(), requests, responses })
     }
 
-    /// Asks for another range on the same stream, after [`Self::next`] has said that the one before is over.
+    /// Requests another range on the same stream, after [`Self::next`] has returned `None` for the previous one.
     ///
     /// # Errors
     /// The stream is closed.
@@ -129,7 +44,7 @@ impl DeliverClient {
         sent.map_err(|_| self.connection.closed("the server ended it"))
     }
 
-    /// The next block of the range; `None` behind the last one.
+    /// The next block of the range; `None` after the last one.
     ///
     /// # Errors
     /// A status other than SUCCESS, an answer that does not parse, or the end of the stream.

@@ -9,11 +9,11 @@ use serde::Serialize;
 
 use super::data_folder::{Material, NodeFiles, write_whole};
 use super::network::NodePlan;
+use super::placement::Placement;
 use super::plan::VerificationOption;
-use super::wan::Placement;
 use crate::config::Config;
 
-/// The keys of the file.
+/// The content of `node.toml`.
 #[derive(Serialize)]
 struct NodeToml<'a> {
     listen_address: SocketAddr,
@@ -38,9 +38,9 @@ struct OrderingToml<'a> {
 }
 
 #[derive(Serialize)]
-struct MspToml<'a> {
-    dir: PathBuf,
-    id: &'a str,
+pub(super) struct MspToml<'a> {
+    pub(super) dir: PathBuf,
+    pub(super) id: &'a str,
 }
 
 #[derive(Serialize)]
@@ -55,7 +55,7 @@ struct SocketsToml<'a> {
     status: &'a Path,
 }
 
-/// Where a node is dialled, if not where the channel says.
+/// The address to dial for a node instead of the one in the channel configuration.
 #[derive(Serialize)]
 pub(super) struct NodeAddressToml<'a> {
     name: &'a str,
@@ -63,7 +63,7 @@ pub(super) struct NodeAddressToml<'a> {
 }
 
 impl<'a> NodeAddressToml<'a> {
-    /// All of them, as one process sees them.
+    /// All overrides of one process.
     pub(super) fn of(placement: &'a Placement) -> Vec<Self> {
         placement.addresses.iter().map(|(name, address)| Self { name, address }).collect()
     }
@@ -94,10 +94,15 @@ pub(super) fn write(
         sockets: SocketsToml { broadcast: &files.broadcast_socket, status: &files.status_socket },
         node: NodeAddressToml::of(&node.placement),
     };
-    let text = toml::to_string(&content).with_context(|| format!("cannot write {}", files.config.display()))?;
-    write_whole(&files.config, format!("{NOTICE}{text}").as_bytes())?;
+    write_toml(&files.config, &content)?;
     Config::load(&files.config)?;
     Ok(())
+}
+
+/// Writes the configuration file of a node or frontend, under a notice that it is generated.
+pub(super) fn write_toml(path: &Path, content: &impl Serialize) -> anyhow::Result<()> {
+    let text = toml::to_string(content).with_context(|| format!("cannot write {}", path.display()))?;
+    write_whole(path, format!("{NOTICE}{text}").as_bytes())
 }
 
 const NOTICE: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";

@@ -10,13 +10,13 @@ use integration::standalone::StandaloneFrontend;
 
 use super::plan::{Beginning, Oddity, Plan, With};
 use super::{Life, SHORT_LOG};
-use crate::door::Manner;
-use crate::levels::LEVEL;
-use crate::lies::LIES;
-use crate::misleading::Misleading;
+use crate::channels::rest::{REST_TIME, SHORT_REST};
+use crate::fabric::takeover;
+use crate::faults::lies::LIES;
+use crate::faults::misleading::Misleading;
+use crate::faults::proxy::Manner;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
-use crate::rest::{REST_TIME, SHORT_REST};
-use crate::takeover;
+use crate::upgrades::levels::LEVEL;
 
 impl Life {
     pub(super) async fn begin(number: u64) -> Self {
@@ -82,8 +82,8 @@ impl Life {
         self.orderers.change(1, &["endpoints", "--org", "OrdererOrg", "--set", &address]).await;
     }
 
-    /// A node is started for the first time when the others have gone on without it. Only if it has a block that none of them had does its operator
-    /// have to join it again.
+    /// A node is started for the first time when the others have gone on without it. Only if it has a block that none
+    /// of them had does its operator have to join it again.
     pub(super) async fn come_late(&mut self, id: u16, percent: [usize; 4]) {
         println!("life {}: node {id} comes", self.number);
         self.orderers.start_again(id).await;
