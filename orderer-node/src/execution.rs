@@ -7,6 +7,7 @@ pub mod hosted;
 pub mod joined;
 mod opening_votes;
 pub mod resubmission;
+mod signature_style;
 pub mod signer;
 pub mod tentative;
 pub mod validator;

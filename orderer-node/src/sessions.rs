@@ -7,11 +7,11 @@
 //! be behind others. One that loses its right ends the whole session, which is the only way to say why that frontends of every version
 //! understand; the frontend comes back at once for what is left to it.
 
+mod block_server;
 pub mod credential_store;
 mod intake;
 #[cfg(test)]
 mod load_tests;
-mod newest_config;
 mod pusher;
 pub(crate) mod rights;
 mod table;
@@ -43,7 +43,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::channels::catch_up::door;
+pub use crate::execution::joined::NewestConfig;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
@@ -51,7 +51,6 @@ use crate::fault::Faults;
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
 use intake::{NotTaken, Sender};
-pub use newest_config::NewestConfig;
 use pusher::Pusher;
 use rights::Reader;
 pub use table::SessionTable;
@@ -148,7 +147,7 @@ where
         Some(ToNode::Hello(hello)) => hello,
         Some(ToNode::Read(read)) => {
             let host = hosts(read.group).into_iter().find(|host| host.view.group() == read.group);
-            return door::serve(host.as_deref(), read, &caller, reader, writer).await;
+            return block_server::serve(host.as_deref(), read, &caller, reader, writer).await;
         }
         _ => return Err(SessionEnd::NoHello),
     };

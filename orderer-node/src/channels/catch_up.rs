@@ -19,7 +19,6 @@
 //! ```
 
 mod channel;
-pub(crate) mod door;
 mod flow;
 mod level;
 mod limits;

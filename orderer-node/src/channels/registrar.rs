@@ -21,6 +21,7 @@ mod join_block;
 mod kept_settings;
 mod ledgers;
 mod lookout;
+mod opening;
 mod rest;
 mod sources;
 mod store;

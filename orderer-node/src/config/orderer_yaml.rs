@@ -24,10 +24,10 @@ mod value;
 
 use std::path::{Path, PathBuf};
 
+use self::collect::Collection;
 pub use self::environment::Environment;
 pub use self::error::{OrdererYamlError, Origin};
 pub use self::notice::{Notice, Weight};
-use self::settings::Settings;
 use crate::config::Resolved;
 
 /// A configuration that was read.
@@ -60,7 +60,7 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loaded, OrdererYamlError> {
     let form =
         |error: tree::NotYaml| OrdererYamlError::Form { path: path.to_owned(), line: error.line, why: error.why };
-    let mut collection = Settings::of(path);
+    let mut collection = Collection::new(path);
     collection.add_file(tree::read(text).map_err(form)?)?;
     collection.add_environment(environment);
     let (settings, mut notices) = collection.finish();

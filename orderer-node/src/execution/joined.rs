@@ -1,5 +1,7 @@
 //! The channels of one ordering group that this node's administrator has joined. They come and go while the group works.
 
+mod newest_config;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,8 +12,8 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
 use tokio::sync::watch;
 
-use crate::execution::signer::SignatureStyle;
-use crate::sessions::NewestConfig;
+pub use self::newest_config::NewestConfig;
+use crate::execution::signature_style::SignatureStyle;
 
 /// A channel that this node's administrator joined: it has a ledger here.
 #[derive(Debug)]

@@ -22,19 +22,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::execution::joined::JoinedChannel;
+pub use crate::execution::signature_style::SignatureStyle;
 use crate::fault::{Fault, Faults};
 
 /// Blocks that may be waiting for their signature or for the ledger, for all channels of a group together.
 pub const BLOCKS_SIGNING_MAX: usize = 64;
-
-/// How this node names itself in its signatures on the blocks of one channel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignatureStyle {
-    /// By its serialized identity; understood by every peer.
-    Creator,
-    /// By its number in the consenter mapping; needs capability V3_0.
-    Identifier(u32),
-}
 
 /// Signs blocks as this node.
 #[derive(Clone, Debug)]

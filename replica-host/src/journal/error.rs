@@ -3,7 +3,7 @@
 use mod_smart::{Digest, GroupId, InstanceId};
 
 use crate::disk::DiskError;
-use crate::journal::segment;
+use crate::journal::segment_name::name;
 
 /// Why the journal cannot be read or written. Almost all of these are faults of the environment; none is repaired silently.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +12,7 @@ pub enum JournalError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// Bytes that were durable are not what was written. Nothing was deleted.
-    #[error("{} is damaged at byte {offset}: {reason}; nothing was deleted", segment::name(*.segment))]
+    #[error("{} is damaged at byte {offset}: {reason}; nothing was deleted", name(*.segment))]
     Damaged {
         /// Number of the segment.
         segment: u32,
@@ -22,7 +22,7 @@ pub enum JournalError {
         reason: String,
     },
     /// A segment is not there, although it belongs to the journal and a later one is.
-    #[error("{} is missing, although a later segment exists", segment::name(*.segment))]
+    #[error("{} is missing, although a later segment exists", name(*.segment))]
     SegmentMissing {
         /// Number of the segment.
         segment: u32,
@@ -48,13 +48,13 @@ pub enum JournalError {
         expected: GroupId,
     },
     /// What was asked for stood in a part of the journal that was truncated.
-    #[error("it stood before {}, where the journal begins now", segment::name(*.first))]
+    #[error("it stood before {}, where the journal begins now", name(*.first))]
     NotKept {
         /// Number of the first segment that is kept.
         first: u32,
     },
     /// The journal was written by another version of this program.
-    #[error("{} has format version {found}; this program reads version {expected}", segment::name(*.segment))]
+    #[error("{} has format version {found}; this program reads version {expected}", name(*.segment))]
     Version {
         /// Number of the segment.
         segment: u32,
@@ -64,7 +64,7 @@ pub enum JournalError {
         expected: u32,
     },
     /// The journal belongs to another ordering group.
-    #[error("{} belongs to ordering group {found}, not to {expected}", segment::name(*.segment))]
+    #[error("{} belongs to ordering group {found}, not to {expected}", name(*.segment))]
     OtherGroup {
         /// Number of the segment.
         segment: u32,
@@ -88,7 +88,7 @@ pub enum JournalError {
         digest: Digest,
     },
     /// Every number that a segment can have is used.
-    #[error("{} is the last segment there can be", segment::name(u32::MAX))]
+    #[error("{} is the last segment there can be", name(u32::MAX))]
     Full,
     /// An earlier write failed: what is on the disk is unknown until the journal is opened again.
     #[error("the journal has stopped after a failed write")]

@@ -27,6 +27,7 @@ mod reader;
 mod replay;
 mod scan;
 mod segment;
+mod segment_name;
 mod start;
 mod survey;
 

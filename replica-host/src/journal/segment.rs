@@ -18,6 +18,8 @@ use crate::disk::{Disk, DiskError, DiskFile};
 use crate::journal::error::JournalError;
 use crate::journal::frame::{HEAD_BYTES, Position, Stamp};
 use crate::journal::limits::RECORD_BYTES_MAX;
+pub(crate) use crate::journal::segment_name::name;
+use crate::journal::segment_name::parse;
 
 /// An open segment.
 #[derive(Debug)]
@@ -127,11 +129,6 @@ impl Segment {
     }
 }
 
-/// The file name of a segment.
-pub(crate) fn name(number: u32) -> String {
-    format!("journal-{number:06}.log")
-}
-
 /// The numbers of the segments on a disk, whether they belong to the journal or not, in order.
 ///
 /// # Errors
@@ -156,11 +153,6 @@ pub(crate) fn range(disk: &dyn Disk, first: u32) -> Result<Option<RangeInclusive
         last = Some(found);
     }
     Ok(last.map(|last| first..=last))
-}
-
-fn parse(file: &str) -> Option<u32> {
-    let number = file.strip_prefix("journal-")?.strip_suffix(".log")?.parse().ok()?;
-    (name(number) == file).then_some(number)
 }
 
 /// Only has to be unknown to those who write requests. The keys of the standard hasher come from the system's

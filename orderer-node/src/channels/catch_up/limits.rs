@@ -60,15 +60,6 @@ pub(super) const STORED_AT_ONCE_MAX: usize = 16;
 /// How long a source may take to let a connection be closed.
 pub(super) const CLOSING_MAX: Duration = Duration::from_secs(1);
 
-/// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
-pub(super) const READ_AT_ONCE_BYTES: usize = 256 << 10;
-
-/// A reader that asks for nothing is let go after this long.
-pub(super) const READER_IDLE_MAX: Duration = Duration::from_secs(60);
-
-/// How long a reader may take to make room for the next part of an answer.
-pub(super) const READER_STALLED_MAX: Duration = Duration::from_secs(60);
-
 /// One line at most about a channel that nobody has blocks for in this time.
 pub(super) const STUCK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 

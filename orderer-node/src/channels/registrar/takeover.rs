@@ -23,8 +23,8 @@ use tokio::time::timeout;
 
 use super::Inner;
 use super::hosting::HostedGroup;
+use super::opening::take_up_at;
 use super::store::{Kept, Mark};
-use super::succession::take_up_at;
 use crate::channels::catch_up::Heard;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;

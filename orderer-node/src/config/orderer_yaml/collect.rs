@@ -1,6 +1,7 @@
 //! Collects [`Settings`] from the tree of the file and from the environment, and notes what means nothing.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
@@ -20,7 +21,9 @@ pub(super) struct Collection {
 }
 
 impl Collection {
-    pub(super) const fn new(settings: Settings) -> Self {
+    /// No settings yet, for a file that is, or would be, at `path`.
+    pub(super) fn new(path: &Path) -> Self {
+        let settings = Settings { path: path.to_owned(), values: BTreeMap::new() };
         Self { settings, unknown: Vec::new(), unknown_variables: Vec::new(), ignored: BTreeMap::new() }
     }
 

@@ -1,12 +1,11 @@
 //! What was written, in the file and over it in the environment, by key; and typed readings of it.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::error::{OrdererYamlError, Origin};
-use super::value;
-use super::{collect, keys};
+use super::{keys, value};
 use crate::config::{Contradiction, ListenAddress, NotAnAddress};
 
 /// A value and where it was written.
@@ -33,11 +32,6 @@ pub(super) struct Settings {
 type Reading<T> = Result<T, OrdererYamlError>;
 
 impl Settings {
-    /// An empty set of settings of a file that lies, or would lie, at `path`.
-    pub(super) fn of(path: &Path) -> collect::Collection {
-        collect::Collection::new(Self { path: path.to_owned(), values: BTreeMap::new() })
-    }
-
     fn setting(&self, key: &str) -> Option<&Setting> {
         // A misspelt key in our own code shows at every start, and so in every test.
         assert!(keys::is_read(key), "{key} is not in the table of keys");

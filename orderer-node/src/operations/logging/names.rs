@@ -42,6 +42,7 @@ const NODE_TARGETS: TargetTable = &[
     ("orderer_node::operations::disk_space", "orderer_node::room"),
     ("orderer_node::operations::http_server", "orderer_node::http_server"),
     ("orderer_node::operations::logging", "orderer_node::logging"),
+    ("orderer_node::sessions::block_server", "orderer_node::block_catch_up::door"),
     ("orderer_node::sessions::credential_store", "orderer_node::credential_store"),
     ("replica_host::journal", "orderer_node::journal"),
     ("replica_host::keys::store", "orderer_node::vote_key_store"),

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, GivenBlock, LINKS_MAX, Told};
 use block_store::ledger::{Ledger, LedgerError};
@@ -17,7 +18,6 @@ use replica_host::net::framing::{FrameReader, FrameWriter};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::limits::{READ_AT_ONCE_BYTES, READER_IDLE_MAX, READER_STALLED_MAX};
 use crate::execution::joined::JoinedChannel;
 use crate::sessions::rights::{Reader, Right};
 use crate::sessions::{Caller, SessionEnd, SessionHost};
@@ -192,3 +192,12 @@ async fn off_task<T: Send + 'static>(
 fn stalled() -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::TimedOut, "it does not take what it asked for")
 }
+
+/// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
+const READ_AT_ONCE_BYTES: usize = 256 << 10;
+
+/// A reader that asks for nothing is let go after this long.
+const READER_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// How long a reader may take to make room for the next part of an answer.
+const READER_STALLED_MAX: Duration = Duration::from_secs(60);

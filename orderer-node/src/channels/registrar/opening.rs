@@ -1,0 +1,77 @@
+//! Builds the command by which this node votes to open a channel in a group.
+
+use block_store::consenter_history::ConsenterSpan;
+use block_store::ledger::{Ledger, Tip};
+use blockcutter::Command;
+use blockcutter::config_block::without_signatures;
+use blockcutter::limits::{CONFIG_BLOCK_BYTES_MAX, ORDERED_DIGESTS_MAX};
+use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::last_config_index;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+
+/// How to ask the group of this stretch to open the channel. None if it has made blocks of it. Reads files.
+pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
+    let Tip { number, .. } = span.founded_at;
+    if span.moves > 0 && ledger.height() > number + 1 {
+        return Ok(None);
+    }
+    if span.moves > 0 {
+        return take_up_at(id, ledger, span.founded_at).map(Some);
+    }
+    let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+    Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
+}
+
+/// How to ask a group to go on with a channel after this block. Reads files.
+pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
+    let Tip { number, header_hash } = tip;
+    let read = |number: u64| -> anyhow::Result<Block> {
+        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+        Ok(Block::decode(stored.encoded())?)
+    };
+    if number == 0 {
+        let genesis = ledger.read(0)?.ok_or_else(|| anyhow::anyhow!("block 0 is not in the ledger"))?;
+        return Ok(Command::OpenChannel { channel: id.clone(), genesis: orderable(genesis.encoded())? });
+    }
+    let block = read(last_config_index(&read(number)?)?)?;
+    let data: Vec<Bytes> = block.entries().to_vec();
+    let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
+    let tip = blockcutter::Tip { number, header_hash };
+    Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
+}
+
+/// No group opens a channel with a larger one.
+fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
+    let bytes = config_block.len();
+    anyhow::ensure!(
+        bytes <= CONFIG_BLOCK_BYTES_MAX,
+        "its config block has {bytes} bytes, more than {CONFIG_BLOCK_BYTES_MAX}"
+    );
+    Ok(config_block)
+}
+
+/// The digests of the envelopes ordered last up to this block, oldest first: what a group begins to remember with. Reads
+/// files.
+fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
+    let mut newest_first = Vec::new();
+    for number in (1..=tip).rev() {
+        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
+        let block = Block::decode(stored.encoded())?;
+        newest_first
+            .extend(block.entries().iter().rev().map(|envelope| EnvelopeDigest::from(Sha256::digest(envelope))));
+        if newest_first.len() >= ORDERED_DIGESTS_MAX {
+            break;
+        }
+    }
+    newest_first.truncate(ORDERED_DIGESTS_MAX);
+    let mut ordered = OrderedDigests::default();
+    // A chain of other orderers may hold an envelope twice.
+    for digest in newest_first.into_iter().rev() {
+        ordered.insert(digest);
+    }
+    Ok(ordered.iter().copied().collect())
+}
