@@ -1,15 +1,14 @@
 //! The process: reads what the configuration points at, recovers, starts every task, and ends with one clear line.
 
+mod connections;
 mod services;
 
-use std::os::unix::fs::FileTypeExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
-use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::Service;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -17,24 +16,20 @@ use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::links::router::Router;
 use frontend_shim::process::status::Counters;
 use frontend_shim::release::Stamp;
-use replica_host::log::pace::LogPace;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{
-    Accepted, Acceptor, Acceptors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits,
-    MESH_CONNECTIONS_MAX, Priority, Security, acceptor, classifying_acceptor,
+    Acceptors, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor,
 };
-use replica_host::stages::{self, Stage};
+use replica_host::stages;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
 use replica_host::tls::{self, ClientAuth};
 use replica_host::work_pool::WorkPool;
-use rustls_pki_types::CertificateDer;
-use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use self::connections::{bind_unix, frontend_door, serve_clients, serve_frontends};
 use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
@@ -43,7 +38,6 @@ use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over};
-use crate::sessions::{self, Caller, SessionEnd, visitors};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// Runs a node until it is told to stop or can no longer go on.
@@ -294,76 +288,10 @@ impl Node {
     }
 }
 
-/// Serves the connections of applications and peers.
-async fn serve_clients(
-    mut accepted: mpsc::Receiver<Accepted>,
-    service: Service,
-    binds: bool,
-    shutdown: CancellationToken,
-) {
-    while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
-        let client = match certificates.first() {
-            Some(certificate) if binds => ClientConnection::over_tls(peer.to_string(), certificate),
-            _ => ClientConnection::unbound(peer.to_string()),
-        };
-        let (service, shutdown) = (service.clone(), shutdown.clone());
-        tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
-    }
-}
-
-/// Where frontends in other processes come in, and readers of blocks.
-fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    let judge = move |certificate: &CertificateDer<'static>| {
-        visitors::standing(&registrar.hosting().session_hosts(), certificate)
-    };
-    classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
-}
-
-/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.
-async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
-    // What strangers do must not hide what those do whom the operator knows.
-    let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
-    while let Some(Accepted { socket, peer, certificates, standing }) = accepted.recv().await {
-        let Some(certificate) = certificates.into_iter().next() else { continue };
-        let registrar = registrar.clone();
-        let hosts = move |group| {
-            if standing != Priority::Stranger {
-                registrar.hosting().ask_for(group);
-            }
-            registrar.hosting().session_hosts()
-        };
-        let pace = Arc::clone(if standing == Priority::Stranger { &of_strangers } else { &of_others });
-        tokio::spawn(async move {
-            let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
-            match Stage::SessionSocket.follow(session).await {
-                Ok(()) => tracing::debug!(%peer, "a frontend session ended"),
-                Err(end @ (SessionEnd::Garbage(_) | SessionEnd::Refused(_))) => {
-                    if let Some(held_back) = pace.due() {
-                        tracing::warn!(%peer, %end, held_back, "a frontend session ended");
-                    }
-                }
-                Err(end) => tracing::debug!(%peer, %end, "a frontend session ended"),
-            }
-        });
-    }
-}
-
 /// A node whose blocks do not become durable must not go on as if they did.
 async fn report_unsynced(channels: Channels, faults: Faults) {
     let UnsyncedLedger { channel, error } = channels.unsynced().await;
     faults.report(Fault::Unsynced { channel, error });
-}
-
-/// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
-fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
-    if let Some(parent) = path.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-    }
-    let is_socket = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
-        std::fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
-    }
-    UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))
 }
 
 fn say_what_is_not_checked(verification: Verification) {

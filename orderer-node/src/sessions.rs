@@ -9,9 +9,12 @@
 
 mod block_server;
 pub mod credential_store;
+mod handshake;
+mod inbound;
 mod intake;
 #[cfg(test)]
 mod load_tests;
+mod outbound;
 mod pusher;
 pub(crate) mod rights;
 mod table;
@@ -24,34 +27,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block_store::group::OrderingGroup;
-use blockcutter::Objection;
-use bytes::Bytes;
-use fabric_proto::ChannelId;
-use frontend_client::message::Bodies;
-use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, ToFrontend, ToNode, VERSION, Welcome};
-use frontend_shim::release::{Notice, RELEASE_NOTICE};
-use mod_smart::{Event, FrontendId, GroupId, ReplicaId, View};
-use replica_host::keys::frontend::Credential;
+use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
+use mod_smart::{Event, GroupId, ReplicaId, View};
 use replica_host::net::directory::Directory;
-use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
-use replica_host::stages::Stage;
-use replica_host::tls::Spki;
-use replica_host::work_pool::{ClientWork, WorkPool};
+use replica_host::work_pool::WorkPool;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use self::inbound::Session;
+use self::outbound::{refuse, write_all};
+use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
-use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
-use intake::{NotTaken, Sender};
-use pusher::Pusher;
 use rights::Reader;
 pub use table::SessionTable;
 
@@ -199,43 +194,6 @@ where
 }
 
 impl SessionHost {
-    /// Judges a hello. The credential's certificate must be the one that the link has proved to own. Gives back its key, and who it is.
-    async fn admit(&self, hello: &Hello, caller: &Caller) -> Result<(Spki, Arc<Reader>), String> {
-        if hello.version != VERSION {
-            return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
-        }
-        if hello.group != self.view.group() {
-            let difference = self.terms.difference(&hello.terms, "frontend");
-            let why = difference.map_or_else(String::new, |difference| format!(": {difference}"));
-            return Err(format!("this node serves ordering group {}, not {}{why}", self.view.group(), hello.group));
-        }
-        if let Caller::Tls(certificate) = caller
-            && certificate.as_ref() != hello.credential.certificate.as_ref()
-        {
-            return Err("the credential's certificate is not the one of this connection".to_owned());
-        }
-        let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
-        // Anybody can come so far, and is not told the names of channels.
-        self.check_session(&reader).map_err(|_| NO_SESSION)?;
-        self.admit_credential(&hello.credential).await?;
-        let owner = Spki::of_certificate(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
-        Ok((owner, Arc::new(reader)))
-    }
-
-    /// The mesh follows the keyring and introduces whom it admits to the other nodes. That the frontend was admitted is
-    /// durable before it is welcomed, and so before it is promised anything.
-    async fn admit_credential(&self, credential: &Credential) -> Result<(), String> {
-        self.keyring.admit(credential).map_err(|error| error.to_string())?;
-        match self.credentials.keep_in_turn(&self.keyring, credential).await {
-            Some(Ok(())) => Ok(()),
-            None => Err("this node is stopping".to_owned()),
-            Some(Err(error)) => {
-                self.faults.report(error.into());
-                Err("this node cannot write to its disk".to_owned())
-            }
-        }
-    }
-
     /// Waits until a session must end because of what the configurations say, and for a moment more, in which the other side is told.
     async fn refuses(&self, caller: &Reader, refusal: &watch::Sender<Option<String>>) -> String {
         let mut refused = refusal.subscribe();
@@ -258,200 +216,6 @@ impl SessionHost {
         let channels = self.channels.list();
         !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
     }
-
-    /// The open channels that the caller may have something of.
-    fn opened(&self, caller: &Reader) -> Vec<Opened> {
-        let channels = self.channels.list();
-        let open = channels.iter().filter(|(_, channel)| *channel.open.borrow() && caller.right(channel).is_ok());
-        open.filter_map(|(id, channel)| opened(id, channel)).take(CHANNELS_MAX).collect()
-    }
-}
-
-fn opened(id: &ChannelId, channel: &JoinedChannel) -> Option<Opened> {
-    let genesis = channel.ledger.read(0).ok().flatten()?;
-    Some(Opened { channel: id.clone(), genesis: genesis.header.hash(), height: channel.ledger.height() })
-}
-
-/// The reading half of a session, with what it started.
-struct Session {
-    host: Arc<SessionHost>,
-    frontend: FrontendId,
-    caller: Arc<Reader>,
-    /// Why the session ends, once it has lost a right.
-    refusal: watch::Sender<Option<String>>,
-    /// Channels that it has asked for too early, or in vain.
-    held_back: BTreeSet<ChannelId>,
-    /// What its owner may have under way.
-    work: ClientWork,
-    bodies: Bodies,
-    answers: mpsc::Sender<Bytes>,
-    pushes: mpsc::Sender<Bytes>,
-    credits: BTreeMap<ChannelId, watch::Sender<u64>>,
-    fetches: Arc<Semaphore>,
-    /// For requests that name a configuration which is not in force yet.
-    waiting: WaitingRoom,
-}
-
-impl Session {
-    async fn read<R: AsyncRead + Unpin>(mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
-        self.announce_openings();
-        let is_late = self.host.is_deserted();
-        loop {
-            // Its turn to have a large one lasts until there is room for it.
-            let (frame, _turn) = self.work.read_frame(&mut reader).await?;
-            let Some(frame) = frame else { return Ok(()) };
-            if frame.kind >= FIRST_NOTICE {
-                self.on_notice(frame)?;
-                continue;
-            }
-            match decode(frame)? {
-                ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
-                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the move yet.
-                ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
-                ToNode::Submit(request) => self.submit(request).await,
-                ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
-                // The pusher ends when nobody extends its credit any more.
-                ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
-                ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
-                ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
-            }
-        }
-    }
-
-    fn on_notice(&self, frame: Frame) -> Result<(), SessionEnd> {
-        if frame.kind == RELEASE_NOTICE {
-            let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
-            let ours = Notice::in_session(self.host.judge.level());
-            if let Some(difference) = ours.difference(&theirs) {
-                self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
-            } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
-                drop(self.answers.try_send(ours.encode()));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks a request in the pool and hands it to the replica; while there is no room this session is not read.
-    async fn submit(&self, bytes: Bytes) {
-        let Some(room) = self.work.room(bytes.len()).await else { return };
-        let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
-        let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours() };
-        tokio::spawn(Stage::Intake.follow(async move {
-            match host.take(&room, sender, bytes.clone()).await {
-                Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
-                    drop(room);
-                    host.take_in_time(&work, sender, bytes, &waiting, (channel, sequence)).await;
-                }
-                Err(reason) => host.on_refused(sender.frontend, &reason),
-                Ok(()) => {}
-            }
-        }));
-    }
-
-    /// The first subscription to a channel starts a task that pushes; later ones move its end.
-    fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
-        // The credit of a channel that was removed has nobody who takes it.
-        if let Some(credit) = self.credits.get(&channel).filter(|credit| !credit.is_closed()) {
-            credit.send_if_modified(|known| std::mem::replace(known, until.max(*known)) < until);
-            return;
-        }
-        let Some(joined) = self.host.channels.get(&channel) else { return };
-        if let Err(no_right) = self.caller.right(&joined)
-            && self.held_back.insert(channel.clone())
-        {
-            tracing::warn!(frontend = %self.frontend, "a frontend asks for a channel that it may not read: {no_right}");
-        }
-        let (credit, until) = watch::channel(until);
-        self.credits.insert(channel.clone(), credit);
-        let pusher = self.pusher(channel, joined);
-        let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
-        tokio::spawn(Stage::Push.follow(async move {
-            // It ends with the session, whose credit's sender or queue is gone then, or with the channel.
-            tokio::select! {
-                lost = pusher.run_while_permitted(from, until.clone()) => if let Some(no_right) = lost {
-                    refusal.send_replace(Some(no_right.to_string()));
-                },
-                () = is_dropped(until) => {}
-                () = pushes.closed() => {}
-                () = pusher.joined.removed() => {}
-            }
-        }));
-    }
-
-    fn push_again(&self, channel: &ChannelId, number: u64) {
-        let Some(joined) = self.host.channels.get(channel) else { return };
-        // A frontend that asks for more than it takes is not served more; it asks again, or asks another node.
-        let Ok(permit) = Arc::clone(&self.fetches).try_acquire_owned() else { return };
-        let pusher = self.pusher(channel.clone(), joined);
-        tokio::spawn(Stage::Push.follow(async move {
-            if number > 0 {
-                pusher.push_again(number).await;
-            }
-            drop(permit);
-        }));
-    }
-
-    fn pusher(&self, channel: ChannelId, joined: Arc<JoinedChannel>) -> Pusher {
-        Pusher {
-            host: Arc::clone(&self.host),
-            reader: Arc::clone(&self.caller),
-            frontend: self.frontend,
-            bodies: self.bodies,
-            channel,
-            joined,
-            pushes: self.pushes.clone(),
-            foretold: Arc::default(),
-        }
-    }
-
-    /// Tells the frontend of channels that open while its session stands, those that are joined meanwhile included.
-    fn announce_openings(&self) {
-        let (channels, answers, caller) = (self.host.channels.clone(), self.answers.clone(), Arc::clone(&self.caller));
-        tokio::spawn(async move {
-            let mut changes = channels.watch();
-            let mut followed: BTreeMap<ChannelId, Arc<JoinedChannel>> = BTreeMap::new();
-            loop {
-                changes.mark_unchanged();
-                let joined = channels.list();
-                followed.retain(|id, channel| joined.get(id).is_some_and(|other| Arc::ptr_eq(channel, other)));
-                for (id, channel) in &*joined {
-                    if followed.insert(id.clone(), Arc::clone(channel)).is_none() {
-                        let (channel, caller) = (Arc::clone(channel), Arc::clone(&caller));
-                        tokio::spawn(announce_opening(id.clone(), channel, caller, answers.clone()));
-                    }
-                }
-                tokio::select! {
-                    changed = changes.changed() => if changed.is_err() { return },
-                    () = answers.closed() => return,
-                }
-            }
-        });
-    }
-}
-
-async fn announce_opening(
-    id: ChannelId,
-    channel: Arc<JoinedChannel>,
-    caller: Arc<Reader>,
-    answers: mpsc::Sender<Bytes>,
-) {
-    let mut open = channel.open.subscribe();
-    let opening = async {
-        caller.gains(&channel).await;
-        open.wait_for(|open| *open).await.is_ok()
-    };
-    tokio::select! {
-        is_open = opening => if is_open && let Some(opened) = opened(&id, &channel) {
-            drop(answers.send(ToFrontend::Opened(opened).encode()).await);
-        },
-        () = channel.removed() => {}
-        () = answers.closed() => {}
-    }
-}
-
-/// Ends when nobody extends this credit any more.
-async fn is_dropped(mut credit: watch::Receiver<u64>) {
-    while credit.changed().await.is_ok() {}
 }
 
 async fn read_message<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result<Option<ToNode>, SessionEnd> {
@@ -471,46 +235,6 @@ impl From<FrameError> for SessionEnd {
     }
 }
 
-/// Tells the other side why it is served no more.
-async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: String) -> Result<(), SessionEnd> {
-    writer.write_frame(ToFrontend::Refused(reason.clone()).encode()).await?;
-    writer.shutdown().await?;
-    Err(SessionEnd::Refused(reason))
-}
-
-/// The writing half: answers before blocks, many frames in one write. Once there is a refusal nothing that waits is sent before it.
-async fn write_all<W: AsyncWrite + Unpin>(
-    mut writer: FrameWriter<W>,
-    first: Bytes,
-    (mut answers, mut pushes): (mpsc::Receiver<Bytes>, mpsc::Receiver<Bytes>),
-    mut refusal: watch::Receiver<Option<String>>,
-) -> Result<(), SessionEnd> {
-    writer.write_frame(first).await?;
-    loop {
-        let reason = refusal.borrow_and_update().clone();
-        if let Some(reason) = reason {
-            return refuse(&mut writer, reason).await;
-        }
-        while !refusal.has_changed().unwrap_or(true)
-            && let Ok(frame) = answers.try_recv().or_else(|_| pushes.try_recv())
-        {
-            writer.write_frame(frame).await?;
-        }
-        writer.flush().await?;
-        let frame = tokio::select! {
-            biased;
-            _ = refusal.changed() => continue,
-            frame = answers.recv() => frame,
-            frame = pushes.recv() => frame,
-        };
-        let Some(frame) = frame else { return Ok(()) };
-        writer.write_frame(frame).await?;
-    }
-}
-
-const NO_SESSION: &str =
-    "no channel of this ordering group names an orderer organisation whose TLS authority issued this certificate";
-
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the other side may take to hear why its session ends.
@@ -518,9 +242,6 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Answers that may wait for a slow frontend: more than its window of requests.
 const ANSWERS_MAX: usize = 8192;
-
-/// A notice is larger than other answers, and asked for again: it waits behind so many at most.
-const NOTICES_MAX: usize = 256;
 
 /// Blocks asked for by number that a session may be waiting to send.
 const FETCHES_MAX: usize = 16;

@@ -8,28 +8,30 @@
 //! Replicas and nodes are known by the public keys that the channel configuration names, not by an authority: a pin.
 //! The cryptographic provider is passed explicitly everywhere, because a process-wide default belongs to nobody.
 
+mod error;
+pub mod identity;
+mod spki;
+pub mod trusted_clients;
+mod verifiers;
+
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
-use rustls::{
-    CertificateError, ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, OtherError, RootCertStore,
-    ServerConfig, SignatureScheme,
-};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use sha2::{Digest as _, Sha256};
+use rustls::{CertificateError, ClientConfig, CommonState, RootCertStore, ServerConfig};
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+pub use self::error::TlsError;
+pub use self::spki::Spki;
+use self::verifiers::{ClientVerifier, PinnedServer};
 use crate::tls::identity::TlsIdentity;
 pub use crate::tls::trusted_clients::TrustedClients;
 
@@ -50,88 +52,6 @@ pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 
 /// How long a connection may take to be made and to shake hands (contract 1.2).
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What goes wrong around TLS.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsError {
-    /// A file that cannot be read.
-    #[error("{}: {source}", path.display())]
-    Unreadable {
-        /// Which file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// A file or text that is not what it should be.
-    #[error("{origin}: {reason}")]
-    Material {
-        /// Where it came from.
-        origin: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A certificate that does not parse.
-    #[error("malformed certificate: {0}")]
-    Certificate(rustls::Error),
-    /// A certificate authority that cannot be trusted because it does not parse.
-    #[error("unusable certificate authority: {0}")]
-    Authority(String),
-    /// The private key is neither ECDSA (P-256, P-384) nor Ed25519.
-    #[error("a private key of a kind that cannot sign here: ECDSA P-256 or P-384, or Ed25519, is needed")]
-    KeyKind,
-    /// An address without a host or port.
-    #[error("{0:?} is not an address of the form host:port")]
-    Address(String),
-    /// The connection could not be made or failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// No answer in time.
-    #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
-    TimedOut,
-    /// The other side broke the rules of TLS, or is not who it should be.
-    #[error(transparent)]
-    Protocol(#[from] rustls::Error),
-}
-
-/// A certificate's public key: its `SubjectPublicKeyInfo` in DER. What members of a group are pinned by.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Spki(Bytes);
-
-impl Spki {
-    /// Takes the DER bytes as they are.
-    #[must_use]
-    pub const fn from_der(der: Bytes) -> Self {
-        Self(der)
-    }
-
-    /// The public key of a certificate.
-    ///
-    /// # Errors
-    /// The certificate does not parse.
-    pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
-        let parsed = ParsedCertificate::try_from(certificate).map_err(TlsError::Certificate)?;
-        Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info())))
-    }
-
-    /// The DER bytes.
-    #[must_use]
-    pub fn der(&self) -> &Bytes {
-        &self.0
-    }
-}
-
-impl std::fmt::Display for Spki {
-    /// The first eight hexadecimal digits of its SHA-256.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", hex::encode(&Sha256::digest(&self.0)[..4]))
-    }
-}
-
-impl std::fmt::Debug for Spki {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Spki({self})")
-    }
-}
 
 /// What the listener demands of a visitor during the handshake.
 #[derive(Clone, Debug)]
@@ -296,107 +216,9 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     PROVIDER.get_or_init(|| Arc::new(default_provider())).clone()
 }
 
-/// The part of a certificate verifier that no policy changes: does the key sign this handshake?
-macro_rules! handshake_signatures {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signature: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            let algorithms = &self.provider.signature_verification_algorithms;
-            rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signature: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            let algorithms = &self.provider.signature_verification_algorithms;
-            rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.provider.signature_verification_algorithms.supported_schemes()
-        }
-    };
-}
-
-#[derive(Debug)]
-struct ClientVerifier {
-    provider: Arc<CryptoProvider>,
-    client_auth: ClientAuth,
-}
-
-impl ClientCertVerifier for ClientVerifier {
-    fn client_auth_mandatory(&self) -> bool {
-        matches!(self.client_auth, ClientAuth::Required(_))
-    }
-
-    /// None: a Go client that finds its issuer missing from such a list presents nothing at all.
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        match &self.client_auth {
-            ClientAuth::Requested => Ok(ClientCertVerified::assertion()),
-            ClientAuth::JudgedIfPresented(trusted) | ClientAuth::Required(trusted) => {
-                trusted.verify(end_entity, intermediates, now)
-            }
-        }
-    }
-
-    handshake_signatures!();
-}
-
-#[derive(Debug)]
-struct PinnedServer {
-    provider: Arc<CryptoProvider>,
-    pin: Spki,
-}
-
-impl ServerCertVerifier for PinnedServer {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let presented = presented(end_entity)?;
-        if presented == self.pin {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let mismatch = PinMismatch { pinned: self.pin.clone(), presented };
-        Err(CertificateError::Other(OtherError(Arc::new(mismatch))).into())
-    }
-
-    handshake_signatures!();
-}
-
 pub(crate) fn presented(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
     Spki::of_certificate(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-/// The server is not the one that the channel configuration names.
-#[derive(Debug, thiserror::Error)]
-#[error("the server's key {presented} is not {pinned}, which the channel configuration names")]
-struct PinMismatch {
-    pinned: Spki,
-    presented: Spki,
-}
-
-pub mod identity;
 #[cfg(test)]
 mod tests;
-pub mod trusted_clients;

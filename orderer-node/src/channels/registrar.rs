@@ -14,6 +14,7 @@
 mod belief;
 mod destinations;
 mod follower;
+mod follower_task;
 mod former_groups;
 mod hosting;
 mod info;
@@ -23,18 +24,20 @@ mod ledgers;
 mod lookout;
 mod opening;
 mod rest;
+mod role;
 mod sources;
+mod startup;
 mod store;
 mod succession;
 mod takeover;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
+use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
@@ -45,16 +48,14 @@ use mod_smart::GroupId;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::follower::{Follower, Outcome};
-use self::hosting::{Arrival, Joining};
+use self::follower::Follower;
+use self::hosting::Arrival;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
-use self::join_block::{JoinBlock, Membership, OurKeys, group_of};
+use self::join_block::{JoinBlock, Membership, OurKeys};
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
 use crate::config::GroupLife;
 use crate::execution::joined::JoinedChannel;
-use crate::fault::is_of_later_release;
-use crate::operations::disk_space::is_lack_of_room;
 
 /// What a registrar begins with.
 #[derive(Debug)]
@@ -228,52 +229,6 @@ impl Inner {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes up the channels that were joined before the node started. Recovery of a group needs all of its channels at
-    /// once, those that have moved away included. A group that orders none of them any more starts too: there may be something
-    /// left over in it, and members who come late.
-    async fn take_up(self: &Arc<Self>, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<()> {
-        let _change = self.change.lock().await;
-        let mut groups: BTreeMap<GroupId, Joining> = BTreeMap::new();
-        let inner = Arc::clone(self);
-        let preparing = tokio::task::spawn_blocking(move || inner.prepare_all(joined));
-        for (id, prepared) in preparing.await.context("taking up channels")? {
-            let (former, channel) = match prepared {
-                Ok(Prepared::Consenter(ready)) => {
-                    let former = ready.former.clone();
-                    match self.enter_consenter(*ready, Arrival::Here) {
-                        Ok((joining, channel)) => {
-                            add_to(&mut groups, joining);
-                            (former, Some(channel))
-                        }
-                        Err(error) => {
-                            self.leave_out(&id, &error);
-                            continue;
-                        }
-                    }
-                }
-                Ok(Prepared::Follower(follower, former)) => {
-                    self.follow(*follower);
-                    (former, None)
-                }
-                // Shown as failed, it would be removed and joined again.
-                Err(error) if is_of_later_release(&error) => return Err(error),
-                // There will be, and the node waits for it.
-                Err(error) if is_lack_of_room(&error) => return Err(error),
-                Err(error) => {
-                    self.leave_out(&id, &error);
-                    continue;
-                }
-            };
-            for joining in self.rejoin_former(&id, &former, channel.as_deref()) {
-                add_to(&mut groups, joining);
-            }
-        }
-        for joining in groups.into_values() {
-            self.hosting.attach(joining).await?;
-        }
-        Ok(())
-    }
-
     async fn join(self: &Arc<Self>, id: &ChannelId, join: JoinBlock) -> anyhow::Result<ChannelInfo> {
         let had_ledger = self.ledger_dir(id).exists();
         self.store.keep(id, &join.encoded).context("cannot keep the join block")?;
@@ -331,81 +286,6 @@ impl Inner {
         }
     }
 
-    /// Decides by what the ledger of a channel holds whether this node orders or follows it.
-    fn prepare(&self, join: JoinBlock, attempt: usize, ledger: Arc<Ledger>) -> anyhow::Result<Prepared> {
-        let id = join.config.channel_id();
-        if join.number == 0 {
-            match ledger.read(0)? {
-                None => ledger.append(0, join.encoded.clone())?,
-                Some(stored) => anyhow::ensure!(
-                    stored.encoded() == join.encoded,
-                    "the ledger of channel {id} began with another genesis block than the one joined"
-                ),
-            }
-        }
-        let mut former = Vec::new();
-        // As long as its last block lacks its certificate, the group before has work to do, and whoever follows pulls that block again.
-        let next = if self.hosting.collects() { ledger.certified_height() } else { ledger.height() };
-        let left = if ledger.height() > join.number {
-            let mut all = consenter_spans(&ledger)?;
-            let moves = span_of(&all, next.max(1)).map_or(0, |span| span.moves);
-            // Where later blocks are here already, the group before has only their certificates to collect.
-            let is_newest = all.last().is_some_and(|newest| newest.moves <= moves);
-            all.retain(|span| span.moves <= moves);
-            let span = all.pop().context("a chain without a configuration")?;
-            former = all;
-            let group = span.group(self.hosting.settings())?;
-            let left = self.former_groups(id, &ledger, &former)?;
-            if left.is_closed(&ledger, group.id(), !is_newest)? {
-                tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
-                    "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them");
-            } else if let Some(membership) = self.keys.membership(&group) {
-                return Ok(Prepared::Consenter(Box::new(Ready {
-                    span,
-                    group,
-                    membership,
-                    ledger,
-                    former,
-                    served: None,
-                })));
-            } else {
-                self.hosting.set_elsewhere(id);
-            }
-            former.push(span);
-            left
-        } else {
-            self.former_groups(id, &ledger, &[])?
-        };
-        let (keys, tls) = (self.keys.clone(), self.tls.clone());
-        Ok(Prepared::Follower(Box::new(Follower { join, ledger, next, left, keys, tls, attempt }), former))
-    }
-
-    /// Follows a channel from now on. When the configuration names this node, it is ordered here.
-    fn follow(self: &Arc<Self>, follower: Follower) {
-        let id = follower.join.config.channel_id().clone();
-        // Once the join block is here it is what came after it that counts, and made this node a follower.
-        let is_onboarding = follower.ledger.height() <= follower.join.number;
-        let is_member =
-            is_onboarding && group_of(&follower.join.config).is_ok_and(|group| self.keys.membership(&group).is_some());
-        let following = Following {
-            relation: if is_member { ConsensusRelation::Consenter } else { ConsensusRelation::Follower },
-            join_number: follower.join.number,
-            ledger: Arc::clone(&follower.ledger),
-        };
-        tracing::info!(channel = %id, relation = ?following.relation, join_block = following.join_number,
-            height = following.ledger.height(), "following the channel");
-        let (inner, join) = (Arc::downgrade(self), follower.join.clone());
-        let task = tokio::spawn(follow_to_the_end(inner, join, follower));
-        let task = AbortOnDropHandle::new(task);
-        self.entries().insert(id, Entry::Follower { following, _task: task });
-    }
-
-    /// The others go on without a channel; what it lacks then is fetched when it can be taken up again.
-    fn leave_out(&self, id: &ChannelId, error: &anyhow::Error) {
-        tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be taken up");
-        self.fail(id, ConsensusRelation::Other, format!("it cannot be taken up: {error:#}"));
-    }
-
     /// It stays at the height it has.
     fn fail(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
         let mut entries = self.entries();
@@ -431,47 +311,6 @@ impl Inner {
         self.store.begin_removal(id)?;
         self.finish_removal(id)
     }
-
-    /// Goes on after a channel was followed into this ledger.
-    async fn after_following(
-        self: &Arc<Self>,
-        join: JoinBlock,
-        (ledger, attempt): (Arc<Ledger>, usize),
-        outcome: anyhow::Result<Outcome>,
-    ) {
-        let id = join.config.channel_id().clone();
-        let _change = self.change.lock().await;
-        // Its administrator may have removed it meanwhile, and joined it again.
-        let is_same = matches!(self.entries().get(&id),
-            Some(Entry::Follower { following, .. }) if Arc::ptr_eq(&following.ledger, &ledger));
-        if !is_same {
-            return;
-        }
-        let done = match outcome {
-            Ok(Outcome::IsConsenter) => self.promote(&id, join, ledger).await,
-            Ok(Outcome::OtherChain { .. }) => self.begin_again(&id, join, attempt + 1).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = done {
-            tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be followed");
-            self.fail(&id, ConsensusRelation::Follower, format!("it cannot be followed: {error:#}"));
-        }
-    }
-
-    /// What was pulled is another chain than the join block's: begins again with an empty ledger.
-    async fn begin_again(self: &Arc<Self>, id: &ChannelId, join: JoinBlock, attempt: usize) -> anyhow::Result<()> {
-        self.throw_away_ledger(id)?;
-        self.enter(join, attempt).await
-    }
-
-    /// A channel that was followed is ordered from now on.
-    async fn promote(self: &Arc<Self>, id: &ChannelId, join: JoinBlock, ledger: Arc<Ledger>) -> anyhow::Result<()> {
-        tracing::info!(channel = %id, "this node is a consenter of the channel and has its blocks: it takes part");
-        let changing = Entry::Changing { relation: ConsensusRelation::Consenter, height: ledger.height() };
-        self.entries().insert(id.clone(), changing);
-        let prepared = self.prepare(join, 0, ledger)?;
-        self.go_on(prepared, Arrival::Here, None).await
-    }
 }
 
 /// A channel that this node orders.
@@ -491,33 +330,6 @@ enum Prepared {
     Consenter(Box<Ready>),
     /// With the stretches of its chain that this node may have ordered.
     Follower(Box<Follower>, Vec<ConsenterSpan>),
-}
-
-/// Channels of one group come to it together.
-fn add_to(groups: &mut BTreeMap<GroupId, Joining>, joining: Joining) {
-    match groups.entry(joining.group.id()) {
-        std::collections::btree_map::Entry::Occupied(mut known) => known.get_mut().add(joining),
-        std::collections::btree_map::Entry::Vacant(place) => drop(place.insert(joining)),
-    }
-}
-
-async fn follow_to_the_end(registrar: Weak<Inner>, join: JoinBlock, follower: Follower) {
-    let (ledger, attempt) = (Arc::clone(&follower.ledger), follower.attempt);
-    let outcome = follower.run().await;
-    let Some(inner) = registrar.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
-    tokio::spawn(async move {
-        if let Ok(Outcome::OtherChain { source }) = &outcome {
-            tracing::error!(channel = %join.config.channel_id(), source, attempt, "the chain pulled here is not that of the join block; begins again");
-            tokio::time::sleep(pause_before(attempt)).await;
-        }
-        inner.after_following(join, (ledger, attempt), outcome).await;
-    });
-}
-
-/// Somebody lies, or the administrator joined with a block of another chain: neither ends by hurrying.
-fn pause_before(attempt: usize) -> Duration {
-    Duration::from_secs(1 << attempt.min(6))
 }
 
 /// The folder of join blocks.

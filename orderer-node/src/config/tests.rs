@@ -1,4 +1,7 @@
 //! What a configuration file may say, and what is refused with which words.
+
+use std::path::Path;
+
 use super::*;
 
 const MINIMAL: &str =

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::{CertificateFiles, ConfigError, HttpListener, Place, TlsFiles};
+use super::Place;
+use crate::config::{CertificateFiles, ConfigError, HttpListener, TlsFiles};
 
 /// What was written. TLS is there if its certificate is.
 #[derive(Debug, Deserialize)]

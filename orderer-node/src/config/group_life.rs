@@ -1,0 +1,35 @@
+//! One node's settings for the life cycle of its groups.
+
+use std::time::Duration;
+
+use blockcutter::Level;
+
+/// What the operator of one node says about the life of its groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupLife {
+    /// The last level that this node consents to. It executes whichever its groups have reached.
+    pub level: Level,
+    /// How long a group without channels must be quiet before it ends.
+    pub rest_time: Duration,
+}
+
+impl Default for GroupLife {
+    fn default() -> Self {
+        Self { level: Level::FIRST, rest_time: Duration::from_secs(300) }
+    }
+}
+
+impl GroupLife {
+    /// The level that was written, or what is wrong with it.
+    pub(crate) fn level(written: Option<u16>) -> Result<Level, String> {
+        let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
+        let known = Some(level).filter(|level| (first..=highest).contains(level));
+        known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
+    }
+
+    /// The same of the rest time. A group that starts again needs some time to be of use.
+    pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
+        if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
+    }
+}

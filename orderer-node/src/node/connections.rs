@@ -1,0 +1,85 @@
+//! Serves the connections that the sockets of a node accept.
+
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use frontend_shim::api::deliver::ClientConnection;
+use frontend_shim::api::service::Service;
+use replica_host::log::pace::LogPace;
+use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
+use replica_host::stages::Stage;
+use rustls_pki_types::CertificateDer;
+use tokio::net::UnixListener;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::channels::registrar::Registrar;
+use crate::sessions::{self, Caller, SessionEnd, visitors};
+
+/// Serves the connections of applications and peers.
+pub(super) async fn serve_clients(
+    mut accepted: mpsc::Receiver<Accepted>,
+    service: Service,
+    binds: bool,
+    shutdown: CancellationToken,
+) {
+    while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
+        let client = match certificates.first() {
+            Some(certificate) if binds => ClientConnection::over_tls(peer.to_string(), certificate),
+            _ => ClientConnection::unbound(peer.to_string()),
+        };
+        let (service, shutdown) = (service.clone(), shutdown.clone());
+        tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
+    }
+}
+
+/// Where frontends in other processes come in, and readers of blocks.
+pub(super) fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
+    let judge = move |certificate: &CertificateDer<'static>| {
+        visitors::standing(&registrar.hosting().session_hosts(), certificate)
+    };
+    classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
+}
+
+/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.
+pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
+    // What strangers do must not hide what those do whom the operator knows.
+    let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
+    while let Some(Accepted { socket, peer, certificates, standing }) = accepted.recv().await {
+        let Some(certificate) = certificates.into_iter().next() else { continue };
+        let registrar = registrar.clone();
+        let hosts = move |group| {
+            if standing != Priority::Stranger {
+                registrar.hosting().ask_for(group);
+            }
+            registrar.hosting().session_hosts()
+        };
+        let pace = Arc::clone(if standing == Priority::Stranger { &of_strangers } else { &of_others });
+        tokio::spawn(async move {
+            let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
+            match Stage::SessionSocket.follow(session).await {
+                Ok(()) => tracing::debug!(%peer, "a frontend session ended"),
+                Err(end @ (SessionEnd::Garbage(_) | SessionEnd::Refused(_))) => {
+                    if let Some(held_back) = pace.due() {
+                        tracing::warn!(%peer, %end, held_back, "a frontend session ended");
+                    }
+                }
+                Err(end) => tracing::debug!(%peer, %end, "a frontend session ended"),
+            }
+        });
+    }
+}
+
+/// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
+pub(super) fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
+    if let Some(parent) = path.parent() {
+        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+    }
+    let is_socket = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
+        std::fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
+    }
+    UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))
+}

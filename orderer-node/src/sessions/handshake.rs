@@ -1,0 +1,66 @@
+//! Answers a frontend's hello with a welcome or a refusal.
+
+use std::sync::Arc;
+
+use fabric_proto::ChannelId;
+use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, VERSION};
+use replica_host::keys::frontend::Credential;
+use replica_host::tls::Spki;
+
+use super::rights::Reader;
+use super::{Caller, SessionHost};
+use crate::execution::joined::JoinedChannel;
+
+impl SessionHost {
+    /// Judges a hello. The credential's certificate must be the one that the link has proved to own. Gives back its key, and who it is.
+    pub(super) async fn admit(&self, hello: &Hello, caller: &Caller) -> Result<(Spki, Arc<Reader>), String> {
+        if hello.version != VERSION {
+            return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
+        }
+        if hello.group != self.view.group() {
+            let difference = self.terms.difference(&hello.terms, "frontend");
+            let why = difference.map_or_else(String::new, |difference| format!(": {difference}"));
+            return Err(format!("this node serves ordering group {}, not {}{why}", self.view.group(), hello.group));
+        }
+        if let Caller::Tls(certificate) = caller
+            && certificate.as_ref() != hello.credential.certificate.as_ref()
+        {
+            return Err("the credential's certificate is not the one of this connection".to_owned());
+        }
+        let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
+        // Anybody can come so far, and is not told the names of channels.
+        self.check_session(&reader).map_err(|_| NO_SESSION)?;
+        self.admit_credential(&hello.credential).await?;
+        let owner = Spki::of_certificate(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
+        Ok((owner, Arc::new(reader)))
+    }
+
+    /// The mesh follows the keyring and introduces whom it admits to the other nodes. That the frontend was admitted is
+    /// durable before it is welcomed, and so before it is promised anything.
+    async fn admit_credential(&self, credential: &Credential) -> Result<(), String> {
+        self.keyring.admit(credential).map_err(|error| error.to_string())?;
+        match self.credentials.keep_in_turn(&self.keyring, credential).await {
+            Some(Ok(())) => Ok(()),
+            None => Err("this node is stopping".to_owned()),
+            Some(Err(error)) => {
+                self.faults.report(error.into());
+                Err("this node cannot write to its disk".to_owned())
+            }
+        }
+    }
+
+    /// The open channels that the caller may have something of.
+    pub(super) fn opened(&self, caller: &Reader) -> Vec<Opened> {
+        let channels = self.channels.list();
+        let open = channels.iter().filter(|(_, channel)| *channel.open.borrow() && caller.right(channel).is_ok());
+        open.filter_map(|(id, channel)| opened(id, channel)).take(CHANNELS_MAX).collect()
+    }
+}
+
+pub(super) fn opened(id: &ChannelId, channel: &JoinedChannel) -> Option<Opened> {
+    let genesis = channel.ledger.read(0).ok().flatten()?;
+    Some(Opened { channel: id.clone(), genesis: genesis.header.hash(), height: channel.ledger.height() })
+}
+
+const NO_SESSION: &str =
+    "no channel of this ordering group names an orderer organisation whose TLS authority issued this certificate";

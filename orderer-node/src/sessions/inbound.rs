@@ -1,0 +1,210 @@
+//! The reading half of a frontend session.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use blockcutter::Objection;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_client::message::Bodies;
+use frontend_shim::links::frame::{ToFrontend, ToNode};
+use frontend_shim::release::{Notice, RELEASE_NOTICE};
+use mod_smart::FrontendId;
+use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader};
+use replica_host::replica::waiting_room::WaitingRoom;
+use replica_host::stages::Stage;
+use replica_host::work_pool::ClientWork;
+use tokio::io::AsyncRead;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::handshake::opened;
+use super::intake::{NotTaken, Sender};
+use super::pusher::Pusher;
+use super::rights::Reader;
+use super::{ANSWERS_MAX, SessionEnd, SessionHost, decode};
+use crate::execution::joined::JoinedChannel;
+
+/// The reading half of a session, with what it started.
+pub(super) struct Session {
+    pub(super) host: Arc<SessionHost>,
+    pub(super) frontend: FrontendId,
+    pub(super) caller: Arc<Reader>,
+    /// Why the session ends, once it has lost a right.
+    pub(super) refusal: watch::Sender<Option<String>>,
+    /// Channels that it has asked for too early, or in vain.
+    pub(super) held_back: BTreeSet<ChannelId>,
+    /// What its owner may have under way.
+    pub(super) work: ClientWork,
+    pub(super) bodies: Bodies,
+    pub(super) answers: mpsc::Sender<Bytes>,
+    pub(super) pushes: mpsc::Sender<Bytes>,
+    pub(super) credits: BTreeMap<ChannelId, watch::Sender<u64>>,
+    pub(super) fetches: Arc<Semaphore>,
+    /// For requests that name a configuration which is not in force yet.
+    pub(super) waiting: WaitingRoom,
+}
+
+impl Session {
+    pub(super) async fn read<R: AsyncRead + Unpin>(mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
+        self.announce_openings();
+        let is_late = self.host.is_deserted();
+        loop {
+            // Its turn to have a large one lasts until there is room for it.
+            let (frame, _turn) = self.work.read_frame(&mut reader).await?;
+            let Some(frame) = frame else { return Ok(()) };
+            if frame.kind >= FIRST_NOTICE {
+                self.on_notice(frame)?;
+                continue;
+            }
+            match decode(frame)? {
+                ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
+                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the move yet.
+                ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
+                ToNode::Submit(request) => self.submit(request).await,
+                ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
+                // The pusher ends when nobody extends its credit any more.
+                ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
+                ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
+                ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
+            }
+        }
+    }
+
+    fn on_notice(&self, frame: Frame) -> Result<(), SessionEnd> {
+        if frame.kind == RELEASE_NOTICE {
+            let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
+            let ours = Notice::in_session(self.host.judge.level());
+            if let Some(difference) = ours.difference(&theirs) {
+                self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
+            } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
+                drop(self.answers.try_send(ours.encode()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a request in the pool and hands it to the replica; while there is no room this session is not read.
+    async fn submit(&self, bytes: Bytes) {
+        let Some(room) = self.work.room(bytes.len()).await else { return };
+        let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
+        let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours() };
+        tokio::spawn(Stage::Intake.follow(async move {
+            match host.take(&room, sender, bytes.clone()).await {
+                Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
+                    drop(room);
+                    host.take_in_time(&work, sender, bytes, &waiting, (channel, sequence)).await;
+                }
+                Err(reason) => host.on_refused(sender.frontend, &reason),
+                Ok(()) => {}
+            }
+        }));
+    }
+
+    /// The first subscription to a channel starts a task that pushes; later ones move its end.
+    fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
+        // The credit of a channel that was removed has nobody who takes it.
+        if let Some(credit) = self.credits.get(&channel).filter(|credit| !credit.is_closed()) {
+            credit.send_if_modified(|known| std::mem::replace(known, until.max(*known)) < until);
+            return;
+        }
+        let Some(joined) = self.host.channels.get(&channel) else { return };
+        if let Err(no_right) = self.caller.right(&joined)
+            && self.held_back.insert(channel.clone())
+        {
+            tracing::warn!(frontend = %self.frontend, "a frontend asks for a channel that it may not read: {no_right}");
+        }
+        let (credit, until) = watch::channel(until);
+        self.credits.insert(channel.clone(), credit);
+        let pusher = self.pusher(channel, joined);
+        let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
+        tokio::spawn(Stage::Push.follow(async move {
+            // It ends with the session, whose credit's sender or queue is gone then, or with the channel.
+            tokio::select! {
+                lost = pusher.run_while_permitted(from, until.clone()) => if let Some(no_right) = lost {
+                    refusal.send_replace(Some(no_right.to_string()));
+                },
+                () = is_dropped(until) => {}
+                () = pushes.closed() => {}
+                () = pusher.joined.removed() => {}
+            }
+        }));
+    }
+
+    fn push_again(&self, channel: &ChannelId, number: u64) {
+        let Some(joined) = self.host.channels.get(channel) else { return };
+        // A frontend that asks for more than it takes is not served more; it asks again, or asks another node.
+        let Ok(permit) = Arc::clone(&self.fetches).try_acquire_owned() else { return };
+        let pusher = self.pusher(channel.clone(), joined);
+        tokio::spawn(Stage::Push.follow(async move {
+            if number > 0 {
+                pusher.push_again(number).await;
+            }
+            drop(permit);
+        }));
+    }
+
+    fn pusher(&self, channel: ChannelId, joined: Arc<JoinedChannel>) -> Pusher {
+        Pusher {
+            host: Arc::clone(&self.host),
+            reader: Arc::clone(&self.caller),
+            frontend: self.frontend,
+            bodies: self.bodies,
+            channel,
+            joined,
+            pushes: self.pushes.clone(),
+            foretold: Arc::default(),
+        }
+    }
+
+    /// Tells the frontend of channels that open while its session stands, those that are joined meanwhile included.
+    fn announce_openings(&self) {
+        let (channels, answers, caller) = (self.host.channels.clone(), self.answers.clone(), Arc::clone(&self.caller));
+        tokio::spawn(async move {
+            let mut changes = channels.watch();
+            let mut followed: BTreeMap<ChannelId, Arc<JoinedChannel>> = BTreeMap::new();
+            loop {
+                changes.mark_unchanged();
+                let joined = channels.list();
+                followed.retain(|id, channel| joined.get(id).is_some_and(|other| Arc::ptr_eq(channel, other)));
+                for (id, channel) in &*joined {
+                    if followed.insert(id.clone(), Arc::clone(channel)).is_none() {
+                        let (channel, caller) = (Arc::clone(channel), Arc::clone(&caller));
+                        tokio::spawn(announce_opening(id.clone(), channel, caller, answers.clone()));
+                    }
+                }
+                tokio::select! {
+                    changed = changes.changed() => if changed.is_err() { return },
+                    () = answers.closed() => return,
+                }
+            }
+        });
+    }
+}
+
+async fn announce_opening(
+    id: ChannelId,
+    channel: Arc<JoinedChannel>,
+    caller: Arc<Reader>,
+    answers: mpsc::Sender<Bytes>,
+) {
+    let mut open = channel.open.subscribe();
+    let opening = async {
+        caller.gains(&channel).await;
+        open.wait_for(|open| *open).await.is_ok()
+    };
+    tokio::select! {
+        is_open = opening => if is_open && let Some(opened) = opened(&id, &channel) {
+            drop(answers.send(ToFrontend::Opened(opened).encode()).await);
+        },
+        () = channel.removed() => {}
+        () = answers.closed() => {}
+    }
+}
+
+/// Ends when nobody extends this credit any more.
+async fn is_dropped(mut credit: watch::Receiver<u64>) {
+    while credit.changed().await.is_ok() {}
+}
+
+/// A notice is larger than other answers, and asked for again: it waits behind so many at most.
+const NOTICES_MAX: usize = 256;

@@ -1,0 +1,157 @@
+//! A [`Disk`] on a directory of the file system.
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use nix::errno::Errno;
+use nix::sys::uio::pwritev;
+
+use super::{Disk, DiskError, DiskFile};
+
+/// A directory of the file system, held by this process alone.
+#[derive(Debug)]
+pub struct DirDisk {
+    root: PathBuf,
+    /// Kept open: a sync must not fail because too many files are.
+    folder: File,
+    /// Locked as long as this lives: two processes with one journal would vote twice.
+    _lock: File,
+}
+
+impl DirDisk {
+    /// Opens the directory, after making it if need be, and locks it against other processes.
+    ///
+    /// # Errors
+    /// It cannot be made or written, or another process holds it.
+    pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
+        let root = root.into();
+        let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
+        fs::create_dir_all(&root).map_err(fault("create", &root))?;
+        for parent in absent.iter().filter_map(|path| path.parent()) {
+            sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
+        }
+        let path = root.join(LOCK_NAME);
+        let lock =
+            OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fault("open", &path))?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => fault("lock", &path)(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "another process holds this directory",
+            )),
+            TryLockError::Error(error) => fault("lock", &path)(error),
+        })?;
+        let folder = File::open(&root).map_err(fault("open", &root))?;
+        Ok(Self { root, folder, _lock: lock })
+    }
+
+    /// Where the files are.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    fn open_with(&self, name: &str, options: &OpenOptions) -> Result<Arc<dyn DiskFile>, DiskError> {
+        let path = self.root.join(name);
+        let file = options.open(&path).map_err(fault("open", &path))?;
+        Ok(Arc::new(DirFile { path, file }))
+    }
+}
+
+impl Disk for DirDisk {
+    fn list(&self) -> Result<Vec<String>, DiskError> {
+        let failed = || fault("list", &self.root);
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.root).map_err(failed())? {
+            let name = entry.map_err(failed())?.file_name();
+            names.extend(name.to_str().filter(|name| *name != LOCK_NAME).map(str::to_owned));
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn create(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
+        self.open_with(name, OpenOptions::new().read(true).write(true).create_new(true))
+    }
+
+    fn open(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
+        self.open_with(name, OpenOptions::new().read(true).write(true))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        let path = self.root.join(from);
+        fs::rename(&path, self.root.join(to)).map_err(fault("rename", &path))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), DiskError> {
+        let path = self.root.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(fault("remove", &path)(error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn sync_names(&self) -> Result<(), DiskError> {
+        self.folder.sync_all().map_err(fault("sync", &self.root))
+    }
+}
+
+/// A file of a [`DirDisk`].
+#[derive(Debug)]
+struct DirFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl DiskFile for DirFile {
+    fn len(&self) -> Result<u64, DiskError> {
+        self.file.metadata().map(|metadata| metadata.len()).map_err(fault("examine", &self.path))
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), DiskError> {
+        self.file.read_exact_at(buffer, offset).map_err(fault("read", &self.path))
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.file.write_all_at(bytes, offset).map_err(fault("write", &self.path))
+    }
+
+    /// Blocks have megabytes, and are copied by the system alone.
+    fn write_parts_at(&self, offset: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
+        let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let mut written = match pwritev(&self.file, &slices, offset as i64) {
+            Ok(written) => written,
+            Err(Errno::EINTR) => 0,
+            Err(error) => return Err(fault("write", &self.path)(error.into())),
+        };
+        // The system may take less than all.
+        let mut begin = offset;
+        for part in parts {
+            let done = written.min(part.len());
+            self.write_at(begin + done as u64, &part[done..])?;
+            written -= done;
+            begin += part.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn truncate(&self, bytes: u64) -> Result<(), DiskError> {
+        self.file.set_len(bytes).map_err(fault("truncate", &self.path))
+    }
+
+    fn sync(&self) -> Result<(), DiskError> {
+        self.file.sync_data().map_err(fault("sync", &self.path))
+    }
+}
+
+fn sync_directory(path: &Path) -> Result<(), DiskError> {
+    File::open(path).and_then(|directory| directory.sync_all()).map_err(fault("sync", path))
+}
+
+fn fault(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DiskError {
+    move |source| DiskError { operation, path: path.to_owned(), source }
+}
+
+const LOCK_NAME: &str = "lock";

@@ -1,0 +1,48 @@
+//! The errors of TLS.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::HANDSHAKE_TIMEOUT;
+
+/// What goes wrong around TLS.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file that cannot be read.
+    #[error("{}: {source}", path.display())]
+    Unreadable {
+        /// Which file.
+        path: PathBuf,
+        /// Why not.
+        source: io::Error,
+    },
+    /// A file or text that is not what it should be.
+    #[error("{origin}: {reason}")]
+    Material {
+        /// Where it came from.
+        origin: String,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// A certificate that does not parse.
+    #[error("malformed certificate: {0}")]
+    Certificate(rustls::Error),
+    /// A certificate authority that cannot be trusted because it does not parse.
+    #[error("unusable certificate authority: {0}")]
+    Authority(String),
+    /// The private key is neither ECDSA (P-256, P-384) nor Ed25519.
+    #[error("a private key of a kind that cannot sign here: ECDSA P-256 or P-384, or Ed25519, is needed")]
+    KeyKind,
+    /// An address without a host or port.
+    #[error("{0:?} is not an address of the form host:port")]
+    Address(String),
+    /// The connection could not be made or failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// No answer in time.
+    #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
+    TimedOut,
+    /// The other side broke the rules of TLS, or is not who it should be.
+    #[error(transparent)]
+    Protocol(#[from] rustls::Error),
+}

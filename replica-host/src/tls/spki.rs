@@ -1,0 +1,48 @@
+//! The public key of a certificate, by which members are pinned.
+
+use bytes::Bytes;
+use rustls::server::ParsedCertificate;
+use rustls_pki_types::CertificateDer;
+use sha2::{Digest as _, Sha256};
+
+use super::TlsError;
+
+/// A certificate's public key: its `SubjectPublicKeyInfo` in DER. What members of a group are pinned by.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Spki(Bytes);
+
+impl Spki {
+    /// Takes the DER bytes as they are.
+    #[must_use]
+    pub const fn from_der(der: Bytes) -> Self {
+        Self(der)
+    }
+
+    /// The public key of a certificate.
+    ///
+    /// # Errors
+    /// The certificate does not parse.
+    pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
+        let parsed = ParsedCertificate::try_from(certificate).map_err(TlsError::Certificate)?;
+        Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info())))
+    }
+
+    /// The DER bytes.
+    #[must_use]
+    pub fn der(&self) -> &Bytes {
+        &self.0
+    }
+}
+
+impl std::fmt::Display for Spki {
+    /// The first eight hexadecimal digits of its SHA-256.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", hex::encode(&Sha256::digest(&self.0)[..4]))
+    }
+}
+
+impl std::fmt::Debug for Spki {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Spki({self})")
+    }
+}

@@ -1,0 +1,107 @@
+//! The certificate verifiers that rustls calls during a handshake.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use super::{ClientAuth, Spki, presented};
+
+/// The part of a certificate verifier that no policy changes: does the key sign this handshake?
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            let algorithms = &self.provider.signature_verification_algorithms;
+            rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            let algorithms = &self.provider.signature_verification_algorithms;
+            rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.provider.signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    pub(super) provider: Arc<CryptoProvider>,
+    pub(super) client_auth: ClientAuth,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        matches!(self.client_auth, ClientAuth::Required(_))
+    }
+
+    /// None: a Go client that finds its issuer missing from such a list presents nothing at all.
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        match &self.client_auth {
+            ClientAuth::Requested => Ok(ClientCertVerified::assertion()),
+            ClientAuth::JudgedIfPresented(trusted) | ClientAuth::Required(trusted) => {
+                trusted.verify(end_entity, intermediates, now)
+            }
+        }
+    }
+
+    handshake_signatures!();
+}
+
+#[derive(Debug)]
+pub(super) struct PinnedServer {
+    pub(super) provider: Arc<CryptoProvider>,
+    pub(super) pin: Spki,
+}
+
+impl ServerCertVerifier for PinnedServer {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let presented = presented(end_entity)?;
+        if presented == self.pin {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let mismatch = PinMismatch { pinned: self.pin.clone(), presented };
+        Err(CertificateError::Other(OtherError(Arc::new(mismatch))).into())
+    }
+
+    handshake_signatures!();
+}
+
+/// The server is not the one that the channel configuration names.
+#[derive(Debug, thiserror::Error)]
+#[error("the server's key {presented} is not {pinned}, which the channel configuration names")]
+struct PinMismatch {
+    pinned: Spki,
+    presented: Spki,
+}
