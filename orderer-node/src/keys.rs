@@ -5,17 +5,18 @@
 //! ([`replica_host::keys`]). [`NodeKeyring`] adds which frontends are admitted and which levels the members consent to.
 //! Contract 7.2, 7.5, 9.2.
 
-mod frontend_door;
+mod frontend_admission;
 mod frontends;
 mod keyring;
 mod levels;
 #[cfg(test)]
 pub(crate) mod test_authority;
 
-pub use frontend_door::AdmitError;
 pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
+pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};
+
+pub use frontend_admission::AdmitError;
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
 pub(crate) use levels::LevelNotice;
-pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};

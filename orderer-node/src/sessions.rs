@@ -15,12 +15,12 @@ mod intake;
 #[cfg(test)]
 mod load_tests;
 mod outbound;
+pub(crate) mod priority;
 mod pusher;
 pub(crate) mod rights;
 mod table;
 #[cfg(test)]
 mod tests;
-pub(crate) mod visitors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,9 +16,9 @@ mod acceptor;
 mod announcements;
 mod counters;
 mod dialer;
-mod door;
 pub mod frame;
 mod gossip;
+mod inbound;
 mod limits;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -34,14 +34,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use self::acceptor::{MeshAcceptor, MeshAcceptorCounters};
 pub use self::announcements::Announcements;
 use self::counters::Meter;
 pub use self::counters::PeerCounters;
-pub use self::door::{MeshAcceptor, MeshAcceptorCounters};
 pub use self::frame::MESH_VERSION;
 pub use self::limits::MeshLimits;
-use crate::keys::VoteKeys;
-use crate::keys::{BindError, VoteBinding};
+use crate::keys::{BindError, VoteBinding, VoteKeys};
 use crate::log::pace::LogPace;
 use crate::net::directory::Directory;
 use crate::net::outbox::Outbox;

@@ -20,15 +20,15 @@
 
 mod channel;
 mod flow;
-mod level;
 mod limits;
-mod opinions;
+mod metadata_votes;
 mod reading;
 mod section;
 mod source;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tip_sync;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,9 +44,9 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::channel::ChannelCatchUp;
-pub use self::level::Heard;
 pub use self::limits::CatchUpLimits;
 pub use self::source::{BlockSource, Connection};
+pub use self::tip_sync::Heard;
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
 

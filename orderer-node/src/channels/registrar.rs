@@ -11,23 +11,23 @@
 //! A join block is durable before the join is answered, and a removal before it begins, so a crash at any step goes on
 //! where it stopped. One change is made at a time; looking waits for none.
 
-mod belief;
+mod block_policy;
 mod destinations;
 mod follower;
 mod follower_task;
 mod former_groups;
 mod hosting;
+mod idle_groups;
 mod info;
 mod join_block;
-mod kept_settings;
 mod ledgers;
-mod lookout;
+mod move_detection;
 mod opening;
-mod rest;
 mod role;
 mod sources;
 mod startup;
 mod store;
+mod stored_settings;
 mod succession;
 mod takeover;
 
@@ -160,7 +160,7 @@ impl Registrar {
         let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut kept).map(|()| kept));
         let kept = taking_over.await.context("taking over chains")??;
         registrar.0.take_up(kept.joined).await?;
-        tokio::spawn(rest::watch(Arc::downgrade(&registrar.0), life.rest_time));
+        tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
         Ok(registrar)
     }
 

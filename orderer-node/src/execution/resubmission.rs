@@ -6,7 +6,7 @@
 //! the new one, so after a crash it comes up again from the journal; or until it is on the disk, if the new group cannot take it (protocol.md,
 //! Succession).
 
-mod kept;
+mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use replica_host::disk::DiskError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-pub use self::kept::Kept;
+pub use self::spool::Kept;
 
 /// Where the members of a group put what is left over. Clones share it.
 #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ use mod_smart::FrontendId;
 use replica_host::keys::frontend::Credential;
 use replica_host::tls::Spki;
 
-use super::frontend_door::AdmitError;
+use super::frontend_admission::AdmitError;
 
 /// Frontends that are remembered at a time.
 pub const FRONTENDS_MAX: usize = 1024;

@@ -25,7 +25,7 @@ use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
-use super::frontend_door::{self, AdmitError, FrontendDoor};
+use super::frontend_admission::{self, AdmitError, FrontendDoor};
 use super::frontends::Frontends;
 use super::levels::Levels;
 
@@ -79,7 +79,7 @@ impl NodeKeyring {
     /// See [`AdmitError`]; nothing changes then.
     pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
         self.door.judge(credential)?;
-        let is_new = self.frontends.enter(credential, frontend_door::owner(credential)?);
+        let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
         Ok(self.noted(is_new))
     }
 
@@ -116,7 +116,7 @@ impl NodeKeyring {
         credential: &Credential,
         judge: impl FnOnce() -> Result<(), AdmitError>,
     ) -> Result<bool, AdmitError> {
-        let owner = frontend_door::owner(credential)?;
+        let owner = frontend_admission::owner(credential)?;
         // Asked first, because judging costs two signatures.
         if !self.frontends.has_place(credential.frontend, &owner)? {
             return Ok(false);

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
-use crate::sessions::{self, Caller, SessionEnd, visitors};
+use crate::sessions::{self, Caller, SessionEnd, priority};
 
 /// Serves the connections of applications and peers.
 pub(super) async fn serve_clients(
@@ -38,7 +38,7 @@ pub(super) async fn serve_clients(
 /// Where frontends in other processes come in, and readers of blocks.
 pub(super) fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let judge = move |certificate: &CertificateDer<'static>| {
-        visitors::standing(&registrar.hosting().session_hosts(), certificate)
+        priority::standing(&registrar.hosting().session_hosts(), certificate)
     };
     classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
 }

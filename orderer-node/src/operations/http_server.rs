@@ -5,9 +5,9 @@
 //! arrive within [`HttpLimits::read_time_max`], and its answer must be taken within [`HttpLimits::write_time_max`].
 
 mod body;
+mod client_auth;
 mod connection;
 mod tls;
-mod visitor;
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,8 +24,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::body::{BodyError, read_body};
+pub use self::client_auth::{Visitor, require_certificate};
 pub use self::tls::HttpTls;
-pub use self::visitor::{Visitor, require_certificate};
 
 /// Bounds of one server.
 #[derive(Clone, Copy, Debug)]

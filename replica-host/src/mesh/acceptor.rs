@@ -1,210 +1,241 @@
-//! The link a peer has dialled: everything it says to this replica arrives here.
+//! Where links of other replicas come in: one door per process, in front of the meshes of all its groups.
+//!
+//! A connection whose certificate no group names is closed before it can say anything. The rest have a few seconds for
+//! their Hello; it names the group, and the mesh of that group judges the rest.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mod_smart::{GroupId, ReplicaId};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use mod_smart::GroupId;
+use serde::Serialize;
+use tokio::io::AsyncWrite;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
-use super::limits::INTRODUCTION_PAUSE;
-use super::{Credit, MeshEvent, PeerState, Shared, dialer};
-use crate::keys::BindError;
-use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
+use super::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
+use super::inbound::{self, GreetingReject};
+use super::limits::{GREETINGS_PER_KEY_MAX, HELLO_TIME_MAX, REFUSAL_TIME_MAX};
+use super::{MeshHandle, Shared};
+use crate::log::pace::LogPace;
+use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use crate::net::listener::{Accepted, Socket};
+use crate::stages::Stage;
 use crate::tls::Spki;
 
-/// Why a Hello makes no link.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum GreetingReject {
-    #[error("no Hello in time")]
-    Silent,
-    #[error("{0}")]
-    Garbled(String),
-    #[error("version {0} of the mesh protocol is not the version {MESH_VERSION} that this node speaks")]
-    Version(u16),
-    #[error("ordering group {0} is not served here")]
-    Group(GroupId),
-    #[error("ordering group {0} has no channel here and has ended; it starts again for those who keep asking")]
-    Ended(GroupId),
-    #[error("ordering group {0} is not served here: {1}")]
-    Settings(GroupId, String),
-    #[error("the group has no replica {0} to take links from")]
-    Replica(ReplicaId),
-    #[error("the certificate is not the one that the channel configuration names for replica {0}")]
-    Pin(ReplicaId),
-    #[error(transparent)]
-    Binding(#[from] BindError),
-    #[error("the last link was closed because of garbage; too soon for another")]
-    Banned,
+/// Routes accepted links to the mesh of the group they name. Clones are the same door.
+#[derive(Clone, Debug, Default)]
+pub struct MeshAcceptor {
+    inner: Arc<Inner>,
 }
 
-impl From<MeshFrameError> for GreetingReject {
-    fn from(error: MeshFrameError) -> Self {
-        match error {
-            MeshFrameError::Version(version) => Self::Version(version),
-            other => Self::Garbled(other.to_string()),
-        }
-    }
+#[derive(Debug, Default)]
+struct Inner {
+    meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
+    /// Places for connections that have not said Hello, for each known key; only those in use are kept.
+    places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
+    pace: LogPace,
+    tally: Tally,
 }
 
-/// May the owner of this TLS key have a link as the replica it says it is?
-pub(super) fn judge(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
-    let peer = shared.peers.get(&hello.replica).ok_or(GreetingReject::Replica(hello.replica))?;
-    if !peer.directory.is_client_key(hello.replica, key) {
-        return Err(GreetingReject::Pin(hello.replica));
-    }
-    if shared.stop.is_cancelled() {
-        shared.is_wanted.store(true, Ordering::Relaxed);
-        return Err(GreetingReject::Ended(shared.group));
-    }
-    if peer.is_banned() {
-        return Err(GreetingReject::Banned);
-    }
-    if hello.binding.replica != hello.replica {
-        return Err(GreetingReject::Pin(hello.replica));
-    }
-    Ok(shared.keyring.bind(&hello.binding)?)
+/// How often what happened to connections that were not, or not yet, links.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct MeshAcceptorCounters {
+    /// Links taken.
+    pub accepted: u64,
+    /// Connections with a certificate that no group names.
+    pub strangers: u64,
+    /// Connections that were one too many, or said no Hello in time, or said something else.
+    pub garbled: u64,
+    /// Hellos of another version of the protocol.
+    pub versions: u64,
+    /// Hellos for a group that this node does not serve.
+    pub groups: u64,
+    /// Hellos of a replica under a certificate that the channel configuration does not name for it.
+    pub pins: u64,
+    /// Hellos whose vote key binding is not believed.
+    pub bindings: u64,
+    /// Hellos of a replica that is kept out for a while, because it sent garbage.
+    pub banned: u64,
 }
 
-/// Receives until the link, or the mesh, ends.
-pub(super) async fn run_link<R, W>(shared: &Shared, from: ReplicaId, reader: FrameReader<R>, writer: FrameWriter<W>)
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
-    let Some(peer) = shared.peers.get(&from) else { return };
-    let replaced = CancellationToken::new();
-    peer.replace_inbound(replaced.clone());
-    shared.announcements.forget_notices(from);
-    peer.meter.on_inbound();
-    peer.show_up();
-    let end = tokio::select! {
-        end = receive(shared, peer, reader, writer) => end,
-        () = replaced.cancelled() => LinkEnd::Replaced,
-        () = shared.stop.cancelled() => LinkEnd::Stopping,
-    };
-    peer.meter.on_inbound_end();
-    match end {
-        LinkEnd::Garbage(reason, why) => peer.reject_garbage(reason, &why, shared.limits.penalty),
-        other => tracing::debug!(replica = %from, end = ?other, "a peer's link has ended"),
-    }
+#[derive(Debug, Default)]
+struct Tally {
+    accepted: AtomicU64,
+    strangers: AtomicU64,
+    garbled: AtomicU64,
+    versions: AtomicU64,
+    groups: AtomicU64,
+    pins: AtomicU64,
+    bindings: AtomicU64,
+    banned: AtomicU64,
 }
 
-async fn receive<R, W>(
-    shared: &Shared,
-    peer: &Arc<PeerState>,
-    mut reader: FrameReader<R>,
-    mut writer: FrameWriter<W>,
-) -> LinkEnd
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
-    let silence_max = shared.limits.silence_max;
-    let answering = async {
-        writer.write_frame(dialer::hello(shared)).await?;
-        writer.flush().await
-    };
-    if !matches!(timeout(silence_max, answering).await, Ok(Ok(()))) {
-        return LinkEnd::Lost;
+impl MeshAcceptor {
+    /// A door with no mesh behind it.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
     }
-    reader.allow(FRAME_BYTES_MAX);
-    loop {
-        let frame = match timeout(silence_max, reader.read_frame()).await {
-            Ok(Ok(Some(frame))) => frame,
-            Ok(Ok(None) | Err(FrameError::Io(_))) | Err(_) => return LinkEnd::Lost,
-            Ok(Err(error)) => return LinkEnd::Garbage("framing", error.to_string()),
-        };
-        match on_frame(shared, peer, frame).await {
-            Ok(Next::Read) => {}
-            Ok(Next::Pong) => {
-                let pong = async {
-                    writer.write_frame(MeshFrame::Pong.encode()).await?;
-                    writer.flush().await
-                };
-                if !matches!(timeout(silence_max, pong).await, Ok(Ok(()))) {
-                    return LinkEnd::Lost;
+
+    /// Takes links for this mesh from now on.
+    pub fn open(&self, mesh: &MeshHandle) {
+        self.inner.meshes().insert(mesh.group(), Arc::clone(&mesh.shared));
+    }
+
+    /// Takes no more links for this group. Those that stand end with the mesh.
+    pub fn close(&self, group: GroupId) {
+        self.inner.meshes().remove(&group);
+    }
+
+    /// Takes connections until nobody sends them any more. Dropping the future closes all links that came in here.
+    pub async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
+        let mut links = JoinSet::new();
+        while let Some(connection) = accepted.recv().await {
+            while links.try_join_next().is_some() {}
+            let Some(key) = self.inner.known_key(&connection) else { continue };
+            let Some(place) = self.inner.place(&key) else {
+                self.inner.tally.garbled.fetch_add(1, Ordering::Relaxed);
+                continue;
+            };
+            let inner = Arc::clone(&self.inner);
+            links.spawn(async move {
+                let greeted = inner.greet(connection, &key).await;
+                drop(place);
+                if let Some((shared, hello, reader, writer)) = greeted {
+                    let link = inbound::run_link(&shared, hello.replica, reader, writer);
+                    Stage::MeshSocket.follow(link).await;
                 }
+            });
+        }
+        while links.join_next().await.is_some() {}
+    }
+
+    /// How often what happened so far.
+    #[must_use]
+    pub fn counters(&self) -> MeshAcceptorCounters {
+        let tally = &self.inner.tally;
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        MeshAcceptorCounters {
+            accepted: read(&tally.accepted),
+            strangers: read(&tally.strangers),
+            garbled: read(&tally.garbled),
+            versions: read(&tally.versions),
+            groups: read(&tally.groups),
+            pins: read(&tally.pins),
+            bindings: read(&tally.bindings),
+            banned: read(&tally.banned),
+        }
+    }
+}
+
+type Reader = FrameReader<tokio::io::ReadHalf<Socket>>;
+type Writer = FrameWriter<tokio::io::WriteHalf<Socket>>;
+
+impl Inner {
+    fn meshes(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Shared>>> {
+        self.meshes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The key of the visitor, if any group names it for dialling.
+    fn known_key(&self, connection: &Accepted) -> Option<Spki> {
+        let shown = connection.certificates.first().and_then(|certificate| Spki::of_certificate(certificate).ok());
+        let is_known = |key: &Spki| {
+            let knows =
+                |mesh: &Arc<Shared>| mesh.peers.values().any(|peer| peer.directory.is_client_key(peer.replica, key));
+            self.meshes().values().any(knows)
+        };
+        let known = shown.clone().filter(is_known);
+        if known.is_none() {
+            self.tally.strangers.fetch_add(1, Ordering::Relaxed);
+            if let Some(held_back) = self.pace.due() {
+                let shown = shown.map_or_else(|| "none".to_owned(), |key| key.to_string());
+                tracing::warn!(peer = %connection.peer, key = shown, held_back, "refused a link of a stranger");
             }
-            Err(end) => return end,
         }
+        known
     }
-}
 
-async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Result<Next, LinkEnd> {
-    if frame.kind >= FIRST_NOTICE {
-        return on_notice(shared, peer, frame).await;
+    /// A place for a visitor who has not said Hello yet.
+    fn place(&self, key: &Spki) -> Option<OwnedSemaphorePermit> {
+        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        places.retain(|known, semaphore| known == key || semaphore.available_permits() < GREETINGS_PER_KEY_MAX);
+        let semaphore = places.entry(key.clone()).or_insert_with(|| Arc::new(Semaphore::new(GREETINGS_PER_KEY_MAX)));
+        Arc::clone(semaphore).try_acquire_owned().ok()
     }
-    let decoded = MeshFrame::decode(frame).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;
-    match decoded {
-        MeshFrame::Consensus { group, .. } | MeshFrame::Introduce { group, .. } if group != shared.group => {
-            Err(LinkEnd::Garbage("group", format!("a frame of group {group}")))
-        }
-        MeshFrame::Consensus { message, .. } => {
-            peer.meter.on_received(message.len() as u64);
-            let charge = shared.limits.charge(message.len());
-            let share = Arc::clone(&peer.inflight).acquire_many_owned(charge).await.map_err(|_| LinkEnd::Stopping)?;
-            let event = MeshEvent::Frame { from: peer.replica, message, credit: Credit { _share: share } };
-            shared.events.send(event).await.map_err(|_| LinkEnd::Stopping)?;
-            Ok(Next::Read)
-        }
-        MeshFrame::Introduce { credential, .. } => {
-            if let Err(error) = shared.announcements.on_credential(&credential) {
-                reject_gossip(peer, "introduction", &format!("frontend not passed on: {error}")).await;
+
+    /// Hears the Hello and judges it. `None` if there will be no link.
+    async fn greet(&self, connection: Accepted, key: &Spki) -> Option<(Arc<Shared>, Hello, Reader, Writer)> {
+        let peer = connection.peer;
+        let (near, far) = tokio::io::split(connection.socket);
+        let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
+        let heard = timeout(HELLO_TIME_MAX, hear(&mut reader)).await;
+        let judged = heard.unwrap_or(Err(GreetingReject::Silent)).and_then(|hello| {
+            let mesh = self.meshes().get(&hello.group).cloned();
+            let mesh = mesh.ok_or_else(|| self.not_served(&hello))?;
+            inbound::judge(&mesh, &hello, key)?;
+            Ok((mesh, hello))
+        });
+        match judged {
+            Ok((mesh, hello)) => {
+                self.tally.accepted.fetch_add(1, Ordering::Relaxed);
+                Some((mesh, hello, reader, writer))
             }
-            Ok(Next::Read)
-        }
-        MeshFrame::Binding(binding) => {
-            if let Err(error) = shared.keyring.bind(&binding) {
-                reject_gossip(peer, "binding", &format!("vote key not believed: {error}")).await;
+            Err(reject) => {
+                self.on_reject(&reject, peer, key);
+                refuse(&mut writer, &reject).await;
+                None
             }
-            Ok(Next::Read)
-        }
-        MeshFrame::Ping => Ok(Next::Pong),
-        MeshFrame::Hello(_) | MeshFrame::Refused(_) | MeshFrame::Pong => {
-            Err(LinkEnd::Garbage("unexpected", "a frame that does not belong here".to_owned()))
         }
     }
-}
 
-/// Notices are rare, so a flood of them is slowed down.
-async fn on_notice(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
-    let replica = peer.replica;
-    let noted = shared.announcements.on_notice(shared.me, replica, frame);
-    // The link stays, because operators change a setting on one node after another.
-    if let Some(difference) = noted.map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?
-        && let Some(held_back) = peer.reject_pace.due()
-    {
-        tracing::warn!(%replica, held_back, "a number that must be equal on all members differs: {difference}");
+    /// Why there is no mesh of the group that a Hello names.
+    fn not_served(&self, hello: &Hello) -> GreetingReject {
+        let differs = |mesh: &Arc<Shared>| mesh.terms.difference(&hello.terms, "node");
+        match self.meshes().values().find_map(differs) {
+            Some(difference) => GreetingReject::Settings(hello.group, difference),
+            None => GreetingReject::Group(hello.group),
+        }
     }
-    sleep(INTRODUCTION_PAUSE).await;
-    Ok(Next::Read)
-}
 
-/// What a peer tells and we do not take need not be its fault: our configurations may differ for a while, and a liar may
-/// have told it another vote key. So the link stays, and a flood only slows down its sender.
-async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
-    peer.meter.on_reject(reason);
-    if let Some(held_back) = peer.reject_pace.due() {
-        tracing::warn!(replica = %peer.replica, held_back, "{why}");
+    fn on_reject(&self, reject: &GreetingReject, peer: SocketAddr, key: &Spki) {
+        let counter = match reject {
+            GreetingReject::Silent | GreetingReject::Garbled(_) => &self.tally.garbled,
+            GreetingReject::Version(_) => &self.tally.versions,
+            GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
+            GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
+            GreetingReject::Binding(_) => &self.tally.bindings,
+            // Members do not end at the same moment.
+            GreetingReject::Ended(_) => return,
+            GreetingReject::Banned => &self.tally.banned,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        if let Some(held_back) = self.pace.due() {
+            tracing::warn!(%peer, %key, held_back, "refused a link: {reject}");
+        }
     }
-    sleep(INTRODUCTION_PAUSE).await;
 }
 
-enum Next {
-    Read,
-    Pong,
+async fn hear(reader: &mut Reader) -> Result<Hello, GreetingReject> {
+    let frame = reader.read_frame().await.map_err(|error| GreetingReject::Garbled(error.to_string()))?;
+    let frame = frame.ok_or_else(|| GreetingReject::Garbled("closed before the Hello".to_owned()))?;
+    match MeshFrame::decode(frame)? {
+        MeshFrame::Hello(hello) => Ok(hello),
+        _ => Err(GreetingReject::Garbled("the first frame is not a Hello".to_owned())),
+    }
 }
 
-#[derive(Debug)]
-enum LinkEnd {
-    /// The connection is closed, broken or silent.
-    Lost,
-    /// The peer has dialled again, or what it said was rejected further inside.
-    Replaced,
-    Stopping,
-    /// No correct replica sends this: the reason for the counter, and for the log.
-    Garbage(&'static str, String),
+/// Tells the other side why, if it takes the trouble to listen.
+async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
+    let refusal = Refusal { version: MESH_VERSION, reason: reject.to_string() };
+    let saying = async {
+        writer.write_frame(MeshFrame::Refused(refusal).encode()).await?;
+        writer.shutdown().await
+    };
+    let said = timeout(REFUSAL_TIME_MAX, saying).await;
+    if !matches!(said, Ok(Ok(()))) {
+        tracing::debug!(?said, "could not say why a link was refused");
+    }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Shared;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
-use super::opinions::Opinions;
+use super::metadata_votes::Opinions;
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
 use super::source::Choice;

@@ -18,7 +18,7 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
 use prost::Message as _;
 
-use super::opinions::Opinions;
+use super::metadata_votes::Opinions;
 use super::section::Expected;
 use crate::channels::verified_chain::{VerifiedChain, good_signatures};
 use crate::execution::signer::{BlockSigner, SignatureStyle};

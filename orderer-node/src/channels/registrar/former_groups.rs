@@ -14,7 +14,7 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use replica_host::settings::GroupSettings;
 
-use super::{Inner, kept_settings};
+use super::{Inner, stored_settings};
 
 /// What a channel has left. Another channel of the same name has another first block.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl FormerGroups {
             return Ok(false);
         }
         let note = note(ledger, group)?;
-        let has_later = has_later && kept_settings::is_known(&self.groups, group);
+        let has_later = has_later && stored_settings::is_known(&self.groups, group);
         Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
     }
 

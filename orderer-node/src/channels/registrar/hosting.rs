@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 use self::ending::{OnCall, Origin};
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
-use super::kept_settings;
+use super::stored_settings;
 use crate::channels::catch_up::BlockSource;
 use crate::execution::embedded::{self, EmbeddedFrontend};
 use crate::execution::group::{self, GroupHandle, GroupSetup};
@@ -226,7 +226,7 @@ impl Hosting {
 
     /// Has this group ever worked here?
     pub(super) fn has_worked(&self, group: GroupId) -> bool {
-        kept_settings::is_known(&self.setup.dir, group)
+        stored_settings::is_known(&self.setup.dir, group)
     }
 
     /// What the members of groups share.
@@ -282,7 +282,7 @@ impl Hosting {
         if let Some(misfit) = ordering.misfit() {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
-        kept_settings::keep(&setup.dir, &ordering)?;
+        stored_settings::keep(&setup.dir, &ordering)?;
         let vote_key = Arc::new(VoteKey::derive(&pinned));
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
         keyring.levels().hear(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));

@@ -24,7 +24,7 @@ use super::hosting::{Arrival, Joining};
 use super::join_block::{JoinBlock, signature_style};
 use super::opening::opening;
 use super::takeover::{ask_to_go_on, is_asking, is_taken_over};
-use super::{Entry, Inner, Ready, belief, lookout};
+use super::{Entry, Inner, Ready, block_policy, move_detection};
 use crate::channels::participation::ConsensusRelation;
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 
@@ -41,7 +41,7 @@ impl Inner {
         let is_taken_over = is_taken_over(mark, &ledger, span.founded_at.number);
         let opening = if is_taken_over { None } else { opening(&id, &ledger, &span)? };
         let opening = ArcSwapOption::new(opening.map(Arc::new));
-        if let Some(flaw) = belief::flaw(&config) {
+        if let Some(flaw) = block_policy::flaw(&config) {
             tracing::warn!(channel = %id, "{flaw}");
         }
         let served = match served {
@@ -63,7 +63,7 @@ impl Inner {
         let refusal = wait_for_refusal(inner.clone(), id.clone(), Arc::clone(&channel));
         let mut tasks =
             vec![AbortOnDropHandle::new(tokio::spawn(moving)), AbortOnDropHandle::new(tokio::spawn(refusal))];
-        let looking = lookout::look_out(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
+        let looking = move_detection::look_out(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
         if !self.hosting.collects() {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));

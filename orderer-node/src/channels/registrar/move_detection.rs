@@ -23,7 +23,7 @@ use super::hosting::{Arrival, HostedGroup};
 use super::join_block::JoinBlock;
 use super::sources::{asker, sources};
 use super::takeover::is_asking;
-use super::{Entry, Inner, belief};
+use super::{Entry, Inner, block_policy};
 use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
@@ -146,7 +146,7 @@ async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &Verifi
     let mut config = known_config.clone();
     for number in numbers.into_iter().rev() {
         // Where one liar can sign for all, nothing is proved.
-        if belief::flaw(&config).is_some() {
+        if block_policy::flaw(&config).is_some() {
             return Ok(false);
         }
         blocks.seek(Seek::range(number, number)).await?;
