@@ -19,6 +19,7 @@
 //! ```
 
 mod channel;
+mod failure;
 mod flow;
 mod limits;
 mod metadata_votes;

@@ -14,12 +14,13 @@ use frontend_client::misbehaviour::Misbehaviour;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Shared;
+use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
 use super::metadata_votes::Opinions;
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
 use super::source::Choice;
-use super::store::{BlockStore, Complaint};
+use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
 
@@ -39,24 +40,6 @@ pub(super) struct ChannelCatchUp {
     reading: Option<Reading>,
     /// When somebody last gave something that was missing.
     progress: Instant,
-}
-
-/// Why a source has to be left for another.
-enum Failure {
-    /// It does what no correct node does.
-    Lie(Complaint),
-    /// It gave nothing in time.
-    Silent,
-    /// It gave something, and not all of it in time.
-    Slow,
-    /// It does not have what is wanted.
-    Lacks,
-    /// The connection failed, or it refused.
-    Away(ReadingError),
-    /// Nobody has certified the next blocks, and others must say first what they are signed over.
-    Unclear,
-    /// Not its fault.
-    Ours(Fault),
 }
 
 impl ChannelCatchUp {

@@ -12,13 +12,14 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt as _};
 use tokio::time::Instant;
 
+use super::failure::Failure;
 use super::limits::{
     ASKED_AT_ONCE_BYTES, ASKED_BYTES_MAX, ASKS_AHEAD_MAX, JUDGED_BLOCKS_MAX, JUDGED_BYTES_MAX, STORED_AT_ONCE_MAX,
 };
-use super::store::{Judged, Refused, Rules};
+use super::store::{Judged, Rules};
 
 /// What came of judging a block.
-pub(super) type Judgement = Result<Judged, Refused>;
+pub(super) type Judgement = Result<Judged, Failure>;
 
 /// The blocks on their way.
 pub(super) struct Flow {
@@ -152,7 +153,7 @@ impl Flow {
     }
 
     /// The block that was judged, with those after it that are ready too, up to one that is refused.
-    pub(super) fn ready(&mut self, first: Judgement) -> (Vec<Judged>, Option<Refused>) {
+    pub(super) fn ready(&mut self, first: Judgement) -> (Vec<Judged>, Option<Failure>) {
         let (mut blocks, mut next) = (Vec::new(), Some(first));
         while let Some(judgement) = next {
             match judgement {

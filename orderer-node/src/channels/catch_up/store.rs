@@ -7,7 +7,7 @@ use block_store::certificate::{CertificateVerifier, Verdict, VerifierError};
 use block_store::consenter_history::HistoryError;
 use block_store::fetch::GivenBlock;
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Ledger, LedgerError};
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::BlockVerifier;
 use fabric_proto::ChannelId;
@@ -18,6 +18,7 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
 use prost::Message as _;
 
+use super::failure::{Complaint, Failure};
 use super::metadata_votes::Opinions;
 use super::section::Expected;
 use crate::channels::verified_chain::{VerifiedChain, good_signatures};
@@ -53,7 +54,7 @@ pub(super) struct Judged {
     source: ReplicaId,
     /// What its signatures were judged by. A config block ahead of it may have brought others.
     rules: Arc<Rules>,
-    signed: Result<Signed, Refused>,
+    signed: Result<Signed, Failure>,
     is_config: bool,
 }
 
@@ -82,7 +83,7 @@ pub(super) struct Put {
     /// The rules for the block after them.
     pub(super) rules: Arc<Rules>,
     /// Why the rest was not.
-    pub(super) outcome: Result<(), Refused>,
+    pub(super) outcome: Result<(), Failure>,
 }
 
 /// A block that was stored.
@@ -90,25 +91,6 @@ pub(super) struct Stored {
     pub(super) is_certified: bool,
     /// What was wrong around it: the block is the right one all the same.
     pub(super) complaint: Option<Complaint>,
-}
-
-/// Something that no correct node sends.
-pub(super) type Complaint = (Misbehaviour, String);
-
-/// Why a block was not stored.
-pub(super) enum Refused {
-    /// The source's fault.
-    Lie(Complaint),
-    /// Nobody has its certificate, and another source must say first what its signatures are over.
-    Unclear,
-    /// Ours.
-    Fault(Fault),
-}
-
-impl From<LedgerError> for Refused {
-    fn from(error: LedgerError) -> Self {
-        Self::Fault(error.into())
-    }
 }
 
 impl BlockStore {
@@ -120,10 +102,10 @@ impl BlockStore {
         expected: Expected,
         given: GivenBlock,
         source: ReplicaId,
-    ) -> Result<Judged, Refused> {
+    ) -> Result<Judged, Failure> {
         let Expected { number, previous_hash, .. } = expected;
         let (data, data_hash) =
-            check_body(expected, &given.body).map_err(|what| Refused::Lie((Misbehaviour::WrongBody, what)))?;
+            check_body(expected, &given.body).map_err(|what| Failure::Lie((Misbehaviour::WrongBody, what)))?;
         let header = BlockHeader {
             number,
             previous_hash: Bytes::copy_from_slice(&previous_hash),
@@ -145,10 +127,10 @@ impl BlockStore {
         (header, data): (BlockHeader, BlockData),
         last_config: u64,
         signatures: Result<Signatures, String>,
-    ) -> Result<Signed, Refused> {
+    ) -> Result<Signed, Failure> {
         let own_value = || metadata_value(last_config, Bytes::new());
         let known = || {
-            let value = self.opinions.value(header.number).ok_or(Refused::Unclear);
+            let value = self.opinions.value(header.number).ok_or(Failure::Unclear);
             value.map(|value| if names(&value, last_config) { value } else { own_value() })
         };
         let (certificate, value, complaint) = match signatures {
@@ -158,7 +140,7 @@ impl BlockStore {
             Err(what) => (None, known()?, Some((Misbehaviour::WrongSignature, what))),
         };
         let said = OrdererBlockMetadata::decode(value.clone()).unwrap_or_default();
-        let own = self.signer.sign(self.style, &value, &header.der()).map_err(Refused::Fault)?;
+        let own = self.signer.sign(self.style, &value, &header.der()).map_err(Failure::Ours)?;
         let mut metadata = block_metadata(last_config, said.consenter_metadata, Vec::new());
         metadata.metadata[0] = signatures_slot(value, vec![own]);
         let block = Block { header: Some(header), data: Some(data), metadata: Some(metadata) };
@@ -183,7 +165,7 @@ impl BlockStore {
         put
     }
 
-    fn put_one(&self, judged: Judged, rules: &mut Arc<Rules>) -> Result<Stored, Refused> {
+    fn put_one(&self, judged: Judged, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
         // It was judged before a config block ahead of it had been stored.
         let is_outdated = !Arc::ptr_eq(&judged.rules, rules);
         let judged = if is_outdated {
@@ -206,8 +188,8 @@ impl BlockStore {
     }
 
     /// The rules for the block after this one, which the ledger has. Reads files: not for a task.
-    pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Refused> {
-        let malformed = || Refused::Fault(Fault::Diverged { channel: self.channel.to_string(), number });
+    pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Failure> {
+        let malformed = || Failure::Ours(Fault::Diverged { channel: self.channel.to_string(), number });
         let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
         let block = Block::decode(stored.encoded()).map_err(|_| malformed())?;
         let last_config = last_config_index(&block).map_err(|_| malformed())?;

@@ -10,11 +10,12 @@ use mod_smart::ReplicaId;
 use replica_host::work_pool::WorkPool;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{ChannelCatchUp, Failure, out_of_place};
+use super::{ChannelCatchUp, out_of_place};
+use crate::channels::catch_up::failure::Failure;
 use crate::channels::catch_up::flow::{Flow, Judgement};
 use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
-use crate::channels::catch_up::store::{BlockStore, Refused, Rules, Stored};
+use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
 use crate::fault::Fault;
 
 impl ChannelCatchUp {
@@ -176,7 +177,7 @@ impl ChannelCatchUp {
             self.on_stored(stored);
         }
         put.outcome?;
-        refused.map_or(Ok(()), |refused| Err(refused.into()))
+        refused.map_or(Ok(()), Err)
     }
 
     fn on_stored(&mut self, stored: &Stored) {
@@ -209,21 +210,11 @@ async fn judge(
 async fn off_task<T: Send + 'static>(
     store: &Arc<BlockStore>,
     work: impl FnOnce(&BlockStore) -> T + Send + 'static,
-) -> Result<T, Refused> {
+) -> Result<T, Failure> {
     let store = Arc::clone(store);
     tokio::task::spawn_blocking(move || work(&store)).await.map_err(|_| ended())
 }
 
-fn ended() -> Refused {
-    Refused::Fault(Fault::Ended("block catch-up"))
-}
-
-impl From<Refused> for Failure {
-    fn from(refused: Refused) -> Self {
-        match refused {
-            Refused::Lie(complaint) => Self::Lie(complaint),
-            Refused::Unclear => Self::Unclear,
-            Refused::Fault(fault) => Self::Ours(fault),
-        }
-    }
+fn ended() -> Failure {
+    Failure::Ours(Fault::Ended("block catch-up"))
 }
