@@ -54,37 +54,37 @@ pub use table::SessionTable;
 #[derive(Debug)]
 pub struct SessionHost {
     /// Our place in the view.
-    pub me: ReplicaId,
+    pub(crate) me: ReplicaId,
     /// The group.
-    pub view: View,
+    pub(crate) view: View,
     /// What that is, as frontends are told.
-    pub terms: HandshakeParameters,
+    pub(crate) terms: HandshakeParameters,
     /// Its members, by the keys that never change.
-    pub group: Arc<OrderingGroup>,
+    pub(crate) group: Arc<OrderingGroup>,
     /// By which TLS keys they are known now.
-    pub members: Arc<Directory>,
+    pub(crate) members: Arc<Directory>,
     /// Grows after each change of what the configurations say.
-    pub configured: watch::Sender<u64>,
+    pub(crate) configured: watch::Sender<u64>,
     /// Who may submit.
-    pub keyring: Arc<NodeKeyring>,
+    pub(crate) keyring: Arc<NodeKeyring>,
     /// What is kept of them on the disk.
-    pub credentials: Arc<CredentialStore>,
+    pub(crate) credentials: Arc<CredentialStore>,
     /// Where faults go.
-    pub faults: Faults,
+    pub(crate) faults: Faults,
     /// The channels joined here.
-    pub channels: JoinedChannels,
+    pub(crate) channels: JoinedChannels,
     /// Signs blocks that others have made.
-    pub signer: BlockSigner,
+    pub(crate) signer: BlockSigner,
     /// Where that is done.
-    pub sign: WorkPool,
+    pub(crate) sign: WorkPool,
     /// Checks what comes in.
-    pub verify: WorkPool,
+    pub(crate) verify: WorkPool,
     /// By what configuration.
-    pub judge: BodyValidator,
+    pub(crate) judge: BodyValidator,
     /// Where checked requests go.
-    pub inbox: mpsc::Sender<Event>,
+    pub(crate) inbox: mpsc::Sender<Event>,
     /// The sessions that stand.
-    pub table: Arc<SessionTable>,
+    pub(crate) table: Arc<SessionTable>,
 }
 
 /// Why a session ended.

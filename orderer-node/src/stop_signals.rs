@@ -5,7 +5,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// What a program does when the terminal closes that it was started from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Terminal {
+pub(crate) enum Terminal {
     /// Stop in order.
     EndWith,
     /// What it would do anyway: whoever has that signal ignored wants the program to stay.
@@ -14,7 +14,7 @@ pub enum Terminal {
 
 /// From when this exists, no signal that means "stop" ends the process by itself.
 #[derive(Debug)]
-pub struct StopSignals {
+pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
     hang_up: Option<Signal>,
@@ -25,7 +25,7 @@ impl StopSignals {
     ///
     /// # Errors
     /// The system does not let this process listen.
-    pub fn hear(terminal: Terminal) -> anyhow::Result<Self> {
+    pub(crate) fn hear(terminal: Terminal) -> anyhow::Result<Self> {
         let hear = |kind| signal(kind).context("cannot listen for signals");
         let hang_up = match terminal {
             Terminal::EndWith => Some(hear(SignalKind::hangup())?),
@@ -35,7 +35,7 @@ impl StopSignals {
     }
 
     /// Waits for one, and names it.
-    pub async fn next(&mut self) -> &'static str {
+    pub(crate) async fn next(&mut self) -> &'static str {
         let hang_up = async {
             match &mut self.hang_up {
                 Some(signal) => signal.recv().await,

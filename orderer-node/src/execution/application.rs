@@ -316,7 +316,7 @@ impl Application {
 
     /// What its channels leave over after they have moved.
     #[must_use]
-    pub const fn left_overs(&self) -> &Resubmissions {
+    pub(crate) const fn left_overs(&self) -> &Resubmissions {
         &self.left_overs
     }
 

@@ -56,7 +56,7 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+    pub(crate) fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
         self.judge_by(body, origin, self.verification)
     }
 
@@ -64,7 +64,7 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+    pub(crate) fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
         self.judge_by(body, origin, Verification::Frontends)
     }
 
@@ -89,7 +89,7 @@ impl BodyValidator {
     ///
     /// # Errors
     /// The first objection.
-    pub fn judge_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
+    pub(crate) fn judge_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
         requests.iter().map(Sealed::value).try_for_each(|request| self.judge(&request.body, request.id.client))
     }
 

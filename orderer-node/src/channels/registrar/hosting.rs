@@ -134,7 +134,7 @@ pub struct HostedGroup {
     /// The frontend of our own clients.
     pub frontend: Option<EmbeddedFrontend>,
     /// What channels that moved have left over, and their new groups do not take yet.
-    pub left_over: Arc<resubmission::Kept>,
+    pub(crate) left_over: Arc<resubmission::Kept>,
 }
 
 impl Hosting {
