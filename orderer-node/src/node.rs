@@ -45,7 +45,7 @@ use crate::stop_signals::{StopSignals, Terminal};
 /// # Errors
 /// What keeps it from starting, or the fault that ended it.
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
-    hear_of_file_limits()?;
+    handle_file_size_signal()?;
     descriptors::raise_limit();
     let (faults, mut fault) = Faults::channel();
     let shutdown = CancellationToken::new();
@@ -148,8 +148,8 @@ impl Node {
         if config.stage_times_exact {
             stages::time_every_visit();
         }
-        say_what_is_not_checked(config.verification);
-        services::say_what_is_not_applied(config);
+        log_verification_mode(config.verification);
+        services::warn_of_ignored_settings(config);
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
         let cluster = match &config.cluster {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
@@ -237,7 +237,7 @@ impl Node {
             settings: config.group_settings.clone(),
             // One of them is never busy with large work.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
-            hear: WorkPool::start("hear", threads(), HEAR_JOBS_MAX)?,
+            hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
             sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
             mesh_door: mesh_door.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
@@ -294,7 +294,7 @@ async fn report_unsynced(channels: Channels, faults: Faults) {
     faults.report(Fault::Unsynced { channel, error });
 }
 
-fn say_what_is_not_checked(verification: Verification) {
+fn log_verification_mode(verification: Verification) {
     match verification {
         Verification::Full => {
             tracing::info!("verification: every envelope against its channel's Writers policy, by every node")
@@ -307,7 +307,7 @@ fn say_what_is_not_checked(verification: Verification) {
 
 /// A write beyond a limit on the size of files fails then, as it does on a full disk, instead of ending the process without a
 /// word. Holds until the process ends.
-fn hear_of_file_limits() -> anyhow::Result<()> {
+fn handle_file_size_signal() -> anyhow::Result<()> {
     drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
     Ok(())
 }
@@ -321,4 +321,4 @@ fn threads() -> usize {
 const VERIFY_JOBS_MAX: usize = 1024;
 
 /// The same for messages of other members.
-const HEAR_JOBS_MAX: usize = 1024;
+const MEMBER_JOBS_MAX: usize = 1024;

@@ -80,7 +80,7 @@ pub struct SessionHost {
     /// Checks what comes in.
     pub(crate) verify: WorkPool,
     /// By what configuration.
-    pub(crate) judge: BodyValidator,
+    pub(crate) validator: BodyValidator,
     /// Where checked requests go.
     pub(crate) inbox: mpsc::Sender<Event>,
     /// The sessions that stand.

@@ -149,13 +149,13 @@ impl CheckpointStore {
         let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default() };
         let mut opened = Opened::default();
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
-            match store.judge(Kind::Certificate, instance, store.load_certificate(instance))? {
+            match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
                 Ok(certificate) => drop(store.kept().certificates.insert(instance, certificate)),
                 Err(damaged) => opened.damaged.push(damaged),
             }
         }
         for instance in store.on_disk(Kind::State)?.into_iter().rev() {
-            match store.judge(Kind::State, instance, store.load_state(instance))? {
+            match store.classify(Kind::State, instance, store.load_state(instance))? {
                 Ok((state, found)) => {
                     opened.newest.get_or_insert(found);
                     store.kept().states.insert(instance, state);
@@ -328,7 +328,7 @@ impl CheckpointStore {
     }
 
     /// A file that is no good is noted; a disk that fails, or belongs to another group, is an error.
-    fn judge<T>(
+    fn classify<T>(
         &self,
         kind: Kind,
         instance: InstanceId,

@@ -111,8 +111,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         faults: faults.clone(),
         limits: CatchUpLimits::default(),
     });
-    let (in_force, judge) = BodyValidator::new(setup.verification);
-    let judge = judge.among(keyring.levels().members().clone());
+    let (in_force, validator) = BodyValidator::new(setup.verification);
+    let validator = validator.among(keyring.levels().members().clone());
     let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
     let replica_setup = ReplicaSetup {
         me,
@@ -123,7 +123,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         durability: setup.durability,
         vote_key: setup.vote_key,
         mesh: setup.mesh,
-        validator: Arc::new(judge.clone()),
+        validator: Arc::new(validator.clone()),
         clients: table.clone(),
         client_pool: verify.clone(),
         member_pool: setup.hear,
@@ -159,7 +159,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         signer,
         sign,
         verify,
-        judge,
+        validator,
         inbox: replica.inbox.clone(),
         table,
     });

@@ -56,19 +56,19 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
-        self.judge_by(body, origin, self.verification)
+    pub(crate) fn validate_body(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.validate_with(body, origin, self.verification)
     }
 
     /// The same for a body whose clients' signatures this process has verified, under the configuration that it names.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
-        self.judge_by(body, origin, Verification::Frontends)
+    pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.validate_with(body, origin, Verification::Frontends)
     }
 
-    fn judge_by(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
+    fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
         let rules = Arc::clone(&self.rules.borrow());
         let stage = match verification {
             Verification::Full => Stage::VerifyClient,
@@ -85,12 +85,12 @@ impl BodyValidator {
         self.configurations.clone()
     }
 
-    /// As [`Self::judge`], for all of these.
+    /// As [`Self::validate_body`], for all of these.
     ///
     /// # Errors
     /// The first objection.
-    pub(crate) fn judge_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
-        requests.iter().map(Sealed::value).try_for_each(|request| self.judge(&request.body, request.id.client))
+    pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
+        requests.iter().map(Sealed::value).try_for_each(|request| self.validate_body(&request.body, request.id.client))
     }
 
     /// Waits until this configuration is in force, or was. Says if it came in time.
@@ -104,12 +104,12 @@ impl BodyValidator {
 
 impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
-        self.judge_all(requests).map_err(|objection| match objection {
+        self.validate_all(requests).map_err(|objection| match objection {
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
             Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
             Objection::Ahead { channel, sequence } => {
-                let judge = self.clone();
-                Rejection::Early(Box::pin(async move { judge.wait_for(&channel, sequence).await }))
+                let validator = self.clone();
+                Rejection::Early(Box::pin(async move { validator.wait_for(&channel, sequence).await }))
             }
         })
     }
@@ -160,32 +160,32 @@ mod tests {
 
     #[tokio::test]
     async fn what_names_a_later_configuration_waits_until_it_is_in_force() {
-        let (in_force, judge) = BodyValidator::new(Verification::Full);
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         let ahead = Objection::Ahead { channel: channel.clone(), sequence: 0 };
-        assert_eq!(judge.judge(&body(&channel), frontend), Err(ahead));
+        assert_eq!(validator.validate_body(&body(&channel), frontend), Err(ahead));
         let waiting = tokio::spawn({
-            let (judge, channel) = (judge.clone(), channel.clone());
-            async move { judge.wait_for(&channel, 0).await }
+            let (validator, channel) = (validator.clone(), channel.clone());
+            async move { validator.wait_for(&channel, 0).await }
         });
         tokio::task::yield_now().await;
         in_force.set(configurations());
         assert!(waiting.await.unwrap());
-        assert_eq!(judge.judge(&body(&channel), frontend), Ok(()));
+        assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(()));
     }
 
     #[test]
     fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
-        let (in_force, judge) = BodyValidator::new(Verification::Full);
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
         in_force.set(configurations());
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         // The signature stands last.
         let mut forged = ENVELOPE.to_vec();
         *forged.last_mut().unwrap() ^= 1;
         let forged = body_of(&channel, forged.into());
-        assert!(matches!(judge.judge(&forged, frontend), Err(Objection::NotPermitted { .. })));
-        assert_eq!(judge.judge_verified(&forged, frontend), Ok(()));
+        assert!(matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. })));
+        assert_eq!(validator.validate_verified(&forged, frontend), Ok(()));
         let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
-        assert!(judge.judge_verified(&garbage, frontend).is_err(), "its form counts all the same");
+        assert!(validator.validate_verified(&garbage, frontend).is_err(), "its form counts all the same");
     }
 }

@@ -71,9 +71,9 @@ impl FrontendDoor {
     }
 
     /// May this frontend come in?
-    pub(super) fn judge(&self, credential: &Credential) -> Result<(), AdmitError> {
+    pub(super) fn verify(&self, credential: &Credential) -> Result<(), AdmitError> {
         credential.verify(self.group)?;
-        if self.is_member(&owner(credential)?) { Ok(()) } else { self.judge_certificate(&credential.certificate) }
+        if self.is_member(&owner(credential)?) { Ok(()) } else { self.verify_certificate(&credential.certificate) }
     }
 
     /// Is this the key of a member?
@@ -82,7 +82,7 @@ impl FrontendDoor {
     }
 
     /// May the owner of this certificate, who is no member, have frontends?
-    pub(super) fn judge_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
+    pub(super) fn verify_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
         let certificate = Certificate::from_der(der)?;
         if !self.authorities.load().iter().any(|msp| msp.has_issued_tls(&certificate)) {
             return Err(AdmitError::Authority(certificate.subject_text().to_owned()));
@@ -125,16 +125,16 @@ mod tests {
     fn frontends_under_an_orderer_organisation_come_in_and_strangers_do_not() {
         let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
         let door = FrontendDoor::new(GROUP, vec![authority.msp("OrdererMSP")]);
-        door.judge(&credential(GROUP, &authority.issue("frontend"))).unwrap();
-        let stranger = door.judge(&credential(GROUP, &foreign.issue("stranger")));
+        door.verify(&credential(GROUP, &authority.issue("frontend"))).unwrap();
+        let stranger = door.verify(&credential(GROUP, &foreign.issue("stranger")));
         assert!(matches!(stranger, Err(AdmitError::Authority(_))));
-        let elsewhere = door.judge(&credential(GroupId([8; 32]), &authority.issue("frontend")));
+        let elsewhere = door.verify(&credential(GroupId([8; 32]), &authority.issue("frontend")));
         assert!(matches!(elsewhere, Err(AdmitError::Credential(_))));
-        let old = door.judge(&credential(GROUP, &authority.issue_until("old", 2020)));
+        let old = door.verify(&credential(GROUP, &authority.issue_until("old", 2020)));
         assert!(matches!(old, Err(AdmitError::Expired(_))));
         door.trust(vec![foreign.msp("Another")]);
-        door.judge(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
-        let left = door.judge(&credential(GROUP, &authority.issue("of one that left")));
+        door.verify(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
+        let left = door.verify(&credential(GROUP, &authority.issue("of one that left")));
         assert!(matches!(left, Err(AdmitError::Authority(_))));
     }
 
@@ -149,11 +149,13 @@ mod tests {
         };
         let members = Directory::fixed(vec![vec![contact(&ended)], vec![contact(&unlisted)]]);
         let mut door = FrontendDoor::new(GROUP, vec![listed.msp("OrdererMSP")]);
-        assert!(door.judge(&credential(GROUP, &ended)).is_err() && door.judge(&credential(GROUP, &unlisted)).is_err());
+        assert!(
+            door.verify(&credential(GROUP, &ended)).is_err() && door.verify(&credential(GROUP, &unlisted)).is_err()
+        );
         door.know_members(Arc::new(members));
-        door.judge(&credential(GROUP, &ended)).unwrap();
-        door.judge(&credential(GROUP, &unlisted)).unwrap();
-        let other = door.judge(&credential(GROUP, &listed.issue_until("no member", 2020)));
+        door.verify(&credential(GROUP, &ended)).unwrap();
+        door.verify(&credential(GROUP, &unlisted)).unwrap();
+        let other = door.verify(&credential(GROUP, &listed.issue_until("no member", 2020)));
         assert!(matches!(other, Err(AdmitError::Expired(_))));
     }
 }

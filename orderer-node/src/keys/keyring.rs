@@ -78,7 +78,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.door.judge(credential)?;
+        self.door.verify(credential)?;
         let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
         Ok(self.noted(is_new))
     }
@@ -92,7 +92,7 @@ impl NodeKeyring {
     /// Would a frontend with this certificate be let in, though its owner is no member? Whether it has the key was found out before.
     #[must_use]
     pub fn admits(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.door.judge_certificate(certificate).is_ok()
+        self.door.verify_certificate(certificate).is_ok()
     }
 
     /// Tells others of a frontend that another replica speaks of, if there is room for it.
@@ -100,7 +100,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn learn(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_hearsay(credential, || self.door.judge(credential))
+        self.enter_hearsay(credential, || self.door.verify(credential))
     }
 
     /// The same for a frontend that this node has told of before it was started again: its certificate was judged then.
@@ -114,14 +114,14 @@ impl NodeKeyring {
     fn enter_hearsay(
         &self,
         credential: &Credential,
-        judge: impl FnOnce() -> Result<(), AdmitError>,
+        verify: impl FnOnce() -> Result<(), AdmitError>,
     ) -> Result<bool, AdmitError> {
         let owner = frontend_admission::owner(credential)?;
         // Asked first, because judging costs two signatures.
         if !self.frontends.has_place(credential.frontend, &owner)? {
             return Ok(false);
         }
-        judge()?;
+        verify()?;
         let is_new = self.frontends.enter_hearsay(credential, owner)?;
         Ok(self.noted(is_new))
     }
@@ -178,8 +178,8 @@ impl Announcements for NodeKeyring {
     }
 
     fn forget_notices(&self, from: ReplicaId) {
-        self.levels.hear(from, None);
-        self.levels.hear_release(from, None);
+        self.levels.record(from, None);
+        self.levels.record_release(from, None);
     }
 }
 

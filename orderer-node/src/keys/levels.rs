@@ -91,7 +91,7 @@ impl Levels {
     }
 
     /// Notes what a member says, without the consents that it has not signed.
-    pub(crate) fn hear(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
+    pub(crate) fn record(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
         if let Some(LevelNotice { highest, consents, .. }) = &mut notice {
             let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
             consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
@@ -106,7 +106,7 @@ impl Levels {
     }
 
     /// Notes which release a member runs, or that nobody knows any more.
-    pub(crate) fn hear_release(&self, member: ReplicaId, notice: Option<Notice>) {
+    pub(crate) fn record_release(&self, member: ReplicaId, notice: Option<Notice>) {
         let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
         releases.remove(&member);
         releases.extend(notice.map(|notice| (member, notice)));
@@ -130,9 +130,9 @@ impl Levels {
     /// Reads such a frame. Returns a number that must be equal at both members and is not.
     pub(super) fn on_notice(&self, me: ReplicaId, from: ReplicaId, frame: Frame) -> Result<Option<String>, CodecError> {
         match frame.kind {
-            LEVEL_NOTICE => self.hear(from, Some(LevelNotice::decode(frame.payload)?)),
+            LEVEL_NOTICE => self.record(from, Some(LevelNotice::decode(frame.payload)?)),
             RELEASE_NOTICE => {
-                self.hear_release(from, Some(Notice::decode(frame.payload)?));
+                self.record_release(from, Some(Notice::decode(frame.payload)?));
                 return Ok(self.difference(me, from));
             }
             _ => {}
@@ -179,29 +179,32 @@ mod tests {
     fn a_level_is_asked_for_and_taken_only_with_the_consent_of_every_member() {
         let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
         let levels = Levels::new(GROUP, pins);
-        let hear = |member, group, level, key: u16| {
+        let record = |member, group, level, key: u16| {
             let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]);
-            levels.hear(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
+            levels.record(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
             levels.raise(Level::FIRST)
         };
-        (0..3).for_each(|member| assert_eq!(hear(member, GROUP, 2, member), None));
-        assert_eq!([hear(3, GROUP, 1, 3), hear(3, GROUP, 2, 0), hear(3, GroupId([8; 32]), 2, 3)], [None, None, None]);
-        let Some(Command::RaiseLevel { level, consents }) = hear(3, GROUP, 2, 3) else { panic!("all consent") };
+        (0..3).for_each(|member| assert_eq!(record(member, GROUP, 2, member), None));
+        assert_eq!(
+            [record(3, GROUP, 1, 3), record(3, GROUP, 2, 0), record(3, GroupId([8; 32]), 2, 3)],
+            [None, None, None]
+        );
+        let Some(Command::RaiseLevel { level, consents }) = record(3, GROUP, 2, 3) else { panic!("all consent") };
         assert_eq!(levels.raise(level), None);
 
-        let judge = |level, of: &[usize]| {
+        let verify = |level, of: &[usize]| {
             let consents = of.iter().map(|member| consents[*member].clone()).collect();
             let body = command::encode(&[Command::RaiseLevel { level, consents }]);
-            Rules::default().judge(
+            Rules::default().verify(
                 &body,
                 Client::Replica(ReplicaId(0)),
                 Some(levels.members()),
                 Verification::Frontends,
             )
         };
-        assert_eq!(judge(level, &[0, 1, 2, 3]), Ok(()));
+        assert_eq!(verify(level, &[0, 1, 2, 3]), Ok(()));
         for (level, of) in [(level, &[0, 1, 2][..]), (level, &[0, 1, 2, 2]), (level, &[]), (Level(3), &[0, 1, 2, 3])] {
-            assert_eq!(judge(level, of), Err(CommandReject::Consents.into()));
+            assert_eq!(verify(level, of), Err(CommandReject::Consents.into()));
         }
     }
 

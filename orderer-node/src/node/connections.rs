@@ -37,10 +37,10 @@ pub(super) async fn serve_clients(
 
 /// Where frontends in other processes come in, and readers of blocks.
 pub(super) fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    let judge = move |certificate: &CertificateDer<'static>| {
+    let classify = move |certificate: &CertificateDer<'static>| {
         priority::standing(&registrar.hosting().session_hosts(), certificate)
     };
-    classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
+    classifying_acceptor(FRONTEND_PLACES, Arc::new(classify))
 }
 
 /// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.

@@ -19,7 +19,7 @@ use crate::operations::status::NodeStatus;
 use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, version};
 
 /// Names what is asked for and cannot be had.
-pub(super) fn say_what_is_not_applied(config: &Resolved) {
+pub(super) fn warn_of_ignored_settings(config: &Resolved) {
     let sizes = [
         ("General.MaxRecvMsgSize", config.grpc.max_recv_message_size),
         ("General.MaxSendMsgSize", config.grpc.max_send_message_size),

@@ -73,7 +73,7 @@ impl Session {
     fn on_notice(&self, frame: Frame) -> Result<(), SessionEnd> {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
-            let ours = Notice::in_session(self.host.judge.level());
+            let ours = Notice::in_session(self.host.validator.level());
             if let Some(difference) = ours.difference(&theirs) {
                 self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
             } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {

@@ -31,8 +31,8 @@ impl SessionHost {
         if !sender.is_ours && !self.channels.list().values().all(has_room) {
             return Ok(());
         }
-        let (keyring, group, judge) = (Arc::clone(&self.keyring), self.view.group(), self.judge.clone());
-        let check = move || Stage::Decode.within(|| check(bytes, sender, group, &keyring, &judge));
+        let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
+        let check = move || Stage::Decode.within(|| check(bytes, sender, group, &keyring, &validator));
         let checked = room.run(check).await;
         let request = checked.ok_or(NotTaken::Panicked)??;
         drop(self.inbox.send(Event::Request(request)).await);
@@ -50,7 +50,7 @@ impl SessionHost {
         (channel, sequence): (ChannelId, u64),
     ) {
         let Some(_place) = waiting.enter(bytes.len()) else { return };
-        if !self.judge.wait_for(&channel, sequence).await {
+        if !self.validator.wait_for(&channel, sequence).await {
             return tracing::debug!(frontend = %sender.frontend, %channel, sequence, "a frontend names a configuration that does not come");
         }
         let Some(room) = work.room(bytes.len()).await else { return };
@@ -87,7 +87,7 @@ fn check(
     Sender { frontend, is_ours }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
-    judge: &BodyValidator,
+    validator: &BodyValidator,
 ) -> Result<Sealed<Request>, NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
@@ -96,7 +96,7 @@ fn check(
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
     }
-    if is_ours { judge.judge_verified(body, id.client) } else { judge.judge(body, id.client) }?;
+    if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_body(body, id.client) }?;
     Ok(request)
 }
 

@@ -55,10 +55,10 @@ pub(crate) struct NoRight {
 pub(crate) struct Reader {
     who: Who,
     /// What was judged holds until the channel has another configuration.
-    judged: Mutex<BTreeMap<ChannelId, Judged>>,
+    cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
 }
 
-type Judged = (Arc<ChannelConfig>, Result<Right, NoRight>);
+type CachedRight = (Arc<ChannelConfig>, Result<Right, NoRight>);
 
 #[derive(Debug)]
 enum Who {
@@ -93,7 +93,7 @@ impl Reader {
                 Who::Other { key, certificate, member, was_named }
             }
         };
-        Ok(Self { who, judged: Mutex::default() })
+        Ok(Self { who, cached: Mutex::default() })
     }
 
     /// Is it our own process?
@@ -112,28 +112,28 @@ impl Reader {
     /// Nothing, and why.
     pub(crate) fn right(&self, channel: &JoinedChannel) -> Result<Right, NoRight> {
         let config = channel.newest_config();
-        let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((by, right)) = judged.get(config.channel_id())
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((by, right)) = cached.get(config.channel_id())
             && Arc::ptr_eq(by, &config)
         {
             return right.clone();
         }
-        let right = self.who.judge(&config);
-        judged.insert(config.channel_id().clone(), (config, right.clone()));
+        let right = self.who.right_under(&config);
+        cached.insert(config.channel_id().clone(), (config, right.clone()));
         right
     }
 
     /// Waits until it may have something of this channel.
     pub(crate) async fn gains(&self, channel: &JoinedChannel) {
-        self.judged_until(channel, |right| right.as_ref().ok().copied()).await;
+        self.wait_for_right(channel, |right| right.as_ref().ok().copied()).await;
     }
 
     /// Waits until it may have nothing of this channel any more.
     pub(crate) async fn loses(&self, channel: &JoinedChannel) -> NoRight {
-        self.judged_until(channel, |right| right.clone().err()).await
+        self.wait_for_right(channel, |right| right.clone().err()).await
     }
 
-    async fn judged_until<T>(
+    async fn wait_for_right<T>(
         &self,
         channel: &JoinedChannel,
         is_reached: impl Fn(&Result<Right, NoRight>) -> Option<T>,
@@ -152,7 +152,7 @@ impl Reader {
 
 impl Who {
     /// The rule.
-    fn judge(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
+    fn right_under(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
         let Self::Other { key, certificate, member, was_named } = self else { return Ok(Right::Consenter) };
         let is_caller = |consenter: &Consenter| {
             (*was_named && member.as_ref() == Some(consenter.pinned_key())) || has_tls_key(consenter, key)
@@ -184,10 +184,10 @@ impl SessionHost {
     /// Why not, for the caller.
     pub(super) fn check_session(&self, reader: &Reader) -> Result<(), String> {
         let configs = self.newest_configs();
-        if reader.is_member() || configs.iter().any(|config| reader.who.judge(config).is_ok()) {
+        if reader.is_member() || configs.iter().any(|config| reader.who.right_under(config).is_ok()) {
             return Ok(());
         }
-        let why = configs.iter().find_map(|config| reader.who.judge(config).err());
+        let why = configs.iter().find_map(|config| reader.who.right_under(config).err());
         Err(why.map_or_else(|| "this ordering group has no channel here".to_owned(), |why| why.to_string()))
     }
 
@@ -207,7 +207,7 @@ impl SessionHost {
     /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other groups counts, too: a channel that
     /// has moved is configured there.
     pub(crate) async fn follow_configurations(&self) {
-        let (mut in_force, mut joined) = (self.judge.configurations(), self.channels.watch());
+        let (mut in_force, mut joined) = (self.validator.configurations(), self.channels.watch());
         loop {
             in_force.mark_unchanged();
             joined.mark_unchanged();
@@ -235,7 +235,7 @@ impl SessionHost {
 
     /// The newest configuration of each channel of the group, joined here or not.
     fn newest_configs(&self) -> Vec<Arc<ChannelConfig>> {
-        let (joined, ordered) = (self.channels.list(), Arc::clone(&self.judge.configurations().borrow()));
+        let (joined, ordered) = (self.channels.list(), Arc::clone(&self.validator.configurations().borrow()));
         let not_joined = ordered.iter().filter(|(id, _)| !joined.contains_key(*id));
         let not_joined = not_joined.map(|(_, config)| Arc::clone(config));
         joined.values().map(|channel| channel.newest_config()).chain(not_joined).collect()

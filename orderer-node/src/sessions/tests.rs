@@ -78,7 +78,7 @@ impl Node {
     /// The session of a frontend that is welcome.
     async fn session(&self, caller: &TlsIdentity) -> Connection {
         let mut session = self.greet(caller).await;
-        let first = session.hear().await;
+        let first = session.receive().await;
         assert!(matches!(first, ToFrontend::Welcome(_)), "{first:?}");
         session
     }
@@ -121,7 +121,7 @@ impl Connection {
     }
 
     /// What the node says next, other than that a channel is open.
-    async fn hear(&mut self) -> ToFrontend {
+    async fn receive(&mut self) -> ToFrontend {
         loop {
             match ToFrontend::decode(self.frame().await).unwrap() {
                 ToFrontend::Opened(_) => {}
@@ -131,7 +131,7 @@ impl Connection {
     }
 
     async fn pushed(&mut self) -> Push {
-        match self.hear().await {
+        match self.receive().await {
             ToFrontend::Push(push) => push,
             other => panic!("{other:?} in the place of a block"),
         }
@@ -147,13 +147,13 @@ impl Connection {
 
     /// Hears nothing for a while.
     async fn is_quiet(&mut self) {
-        let heard = timeout(QUIET, self.hear()).await;
+        let heard = timeout(QUIET, self.receive()).await;
         assert!(heard.is_err(), "{heard:?}");
     }
 
     /// Why the node wants no more of this session.
     async fn refusal(&mut self) -> String {
-        match self.hear().await {
+        match self.receive().await {
             ToFrontend::Refused(reason) => reason,
             other => panic!("{other:?} in the place of a refusal"),
         }

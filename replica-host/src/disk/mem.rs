@@ -69,7 +69,7 @@ impl MemDisk {
             if !content.dirty.is_empty() {
                 content.fail_to_sync();
                 content.later_failures += 1;
-                content.was_heard = false;
+                content.was_reported = false;
             }
         }
     }
@@ -125,8 +125,14 @@ impl MemDisk {
 
     fn file(&self, name: &str, id: u64, state: &State) -> Arc<dyn DiskFile> {
         let (generation, content) = (state.generation, &state.files[&id]);
-        let heard = content.later_failures - u64::from(!content.was_heard && content.later_failures > 0);
-        Arc::new(MemFile { disk: self.clone(), name: name.to_owned(), id, generation, heard: AtomicU64::new(heard) })
+        let reported = content.later_failures - u64::from(!content.was_reported && content.later_failures > 0);
+        Arc::new(MemFile {
+            disk: self.clone(),
+            name: name.to_owned(),
+            id,
+            generation,
+            reported: AtomicU64::new(reported),
+        })
     }
 }
 
@@ -248,7 +254,7 @@ struct Content {
     dirty: Vec<Range<usize>>,
     /// How often it could not be written beside everybody's work, and whether somebody knows of the last time.
     later_failures: u64,
-    was_heard: bool,
+    was_reported: bool,
 }
 
 impl Content {
@@ -328,7 +334,7 @@ struct MemFile {
     id: u64,
     generation: u64,
     /// The failures that this opening has heard of.
-    heard: AtomicU64,
+    reported: AtomicU64,
 }
 
 impl MemFile {
@@ -384,8 +390,8 @@ impl DiskFile for MemFile {
         self.with("sync", |state, file| {
             let content = state.files.get_mut(&file.id);
             let failures = content.as_ref().map_or(0, |content| content.later_failures);
-            if file.heard.swap(failures, Ordering::Relaxed) < failures {
-                content.into_iter().for_each(|content| content.was_heard = true);
+            if file.reported.swap(failures, Ordering::Relaxed) < failures {
+                content.into_iter().for_each(|content| content.was_reported = true);
                 return Err(fault("sync", &file.name, io::ErrorKind::Other));
             }
             let result = state.change("sync", &file.name);

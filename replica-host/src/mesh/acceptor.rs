@@ -171,14 +171,14 @@ impl Inner {
         let peer = connection.peer;
         let (near, far) = tokio::io::split(connection.socket);
         let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
-        let heard = timeout(HELLO_TIME_MAX, hear(&mut reader)).await;
-        let judged = heard.unwrap_or(Err(GreetingReject::Silent)).and_then(|hello| {
+        let received = timeout(HELLO_TIME_MAX, read_hello(&mut reader)).await;
+        let verified = received.unwrap_or(Err(GreetingReject::Silent)).and_then(|hello| {
             let mesh = self.meshes().get(&hello.group).cloned();
             let mesh = mesh.ok_or_else(|| self.not_served(&hello))?;
-            inbound::judge(&mesh, &hello, key)?;
+            inbound::verify_hello(&mesh, &hello, key)?;
             Ok((mesh, hello))
         });
-        match judged {
+        match verified {
             Ok((mesh, hello)) => {
                 self.tally.accepted.fetch_add(1, Ordering::Relaxed);
                 Some((mesh, hello, reader, writer))
@@ -218,7 +218,7 @@ impl Inner {
     }
 }
 
-async fn hear(reader: &mut Reader) -> Result<Hello, GreetingReject> {
+async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
     let frame = reader.read_frame().await.map_err(|error| GreetingReject::Garbled(error.to_string()))?;
     let frame = frame.ok_or_else(|| GreetingReject::Garbled("closed before the Hello".to_owned()))?;
     match MeshFrame::decode(frame)? {

@@ -50,7 +50,7 @@ impl From<MeshFrameError> for GreetingReject {
 }
 
 /// May the owner of this TLS key have a link as the replica it says it is?
-pub(super) fn judge(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
+pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
     let peer = shared.peers.get(&hello.replica).ok_or(GreetingReject::Replica(hello.replica))?;
     if !peer.directory.is_client_key(hello.replica, key) {
         return Err(GreetingReject::Pin(hello.replica));

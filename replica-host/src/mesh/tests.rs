@@ -110,7 +110,7 @@ async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() 
     world.limits.redial_heard_max = Duration::from_millis(20);
     let node = world.start(0).await;
     let mut recovering = world.join_as(1, 0).await;
-    assert!(matches!(recovering.hear().await, Some(MeshFrame::Hello(_))));
+    assert!(matches!(recovering.receive().await, Some(MeshFrame::Hello(_))));
     // Doubled each time, so many waits would take hours.
     until(|| node.counters(1).dials_failed >= 20).await;
 }
@@ -138,7 +138,7 @@ async fn a_certificate_that_nobody_pinned_is_refused_unheard() {
     // It may be closed before or after our Hello is written.
     let _ = fake.writer.write_frame(world.hello(1).encode()).await;
     let _ = fake.writer.flush().await;
-    assert_eq!(fake.hear().await, None);
+    assert_eq!(fake.receive().await, None);
     until(|| nodes[0].door.counters().strangers == 1).await;
     assert_eq!(nodes[0].door.counters().accepted, 1, "the link of the other node");
 }
@@ -166,7 +166,7 @@ async fn another_certificate_and_address_hold_once_they_are_in_force_for_links_t
     assert_eq!(&nodes[0].message().await.1[..], b"over the old link");
 
     let mut fake = world.dial_as(&old, 0).await;
-    assert_eq!(fake.hear().await, None, "the old key is a stranger's");
+    assert_eq!(fake.receive().await, None, "the old key is a stranger's");
     until(|| nodes[0].door.counters().strangers == 1).await;
     drop(nodes.pop());
     let mut renewed = world.start(1).await;
@@ -192,12 +192,12 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     newer[6] = 9;
     let mut fake = world.dial_as(one, 0).await;
     fake.say_bytes(newer.into()).await;
-    assert!(fake.hear_refusal().await.starts_with("version 9 of the mesh protocol is not the version 1"));
+    assert!(fake.receive_refusal().await.starts_with("version 9 of the mesh protocol is not the version 1"));
 
     let elsewhere = GroupId([8; 32]);
     let mut fake = world.dial_as(one, 0).await;
     fake.say(with(elsewhere, ReplicaId(1), world.binding(1))).await;
-    assert_eq!(fake.hear_refusal().await, "ordering group 08080808 is not served here");
+    assert_eq!(fake.receive_refusal().await, "ordering group 08080808 is not served here");
 
     let terms = HandshakeParameters { members: GROUP, settings: toml::from_str("window = 4").unwrap() };
     let (group, replica, binding) = (elsewhere, ReplicaId(1), world.binding(1));
@@ -205,29 +205,29 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     fake.say(MeshFrame::Hello(frame::Hello { group, replica, binding, terms })).await;
     let refusal = "ordering group 08080808 is not served here: the members of the group are the same, and their settings of \
                    ordering differ: `window` is 1 at the node that was dialled and 4 at the node that dials";
-    assert_eq!(fake.hear_refusal().await, refusal);
+    assert_eq!(fake.receive_refusal().await, refusal);
 
     for replica in [0, 2, 9] {
         let mut fake = world.dial_as(one, 0).await;
         fake.say(with(GROUP, ReplicaId(replica), world.binding(1))).await;
-        let reason = fake.hear_refusal().await;
+        let reason = fake.receive_refusal().await;
         assert!(reason.contains(&format!("replica {replica}")), "{reason}");
     }
     let mut fake = world.dial_as(one, 0).await;
     fake.say(with(GROUP, ReplicaId(1), world.binding(2))).await;
-    assert!(fake.hear_refusal().await.contains("replica 1"));
+    assert!(fake.receive_refusal().await.contains("replica 1"));
 
     let stolen = VoteBinding { replica: ReplicaId(1), ..world.binding(2) };
     let mut fake = world.dial_as(one, 0).await;
     fake.say(with(GROUP, ReplicaId(1), stolen)).await;
-    assert!(fake.hear_refusal().await.contains("not signed by the key"));
+    assert!(fake.receive_refusal().await.contains("not signed by the key"));
 
     let mut fake = world.dial_as(one, 0).await;
     fake.say(MeshFrame::Ping).await;
-    assert_eq!(fake.hear_refusal().await, "the first frame is not a Hello");
+    assert_eq!(fake.receive_refusal().await, "the first frame is not a Hello");
 
     let mut good = world.join_as(1, 0).await;
-    assert!(matches!(good.hear().await, Some(MeshFrame::Hello(hello)) if hello.replica == ReplicaId(0)));
+    assert!(matches!(good.receive().await, Some(MeshFrame::Hello(hello)) if hello.replica == ReplicaId(0)));
     let expected = MeshAcceptorCounters {
         accepted: 1,
         garbled: 1,
@@ -250,7 +250,7 @@ async fn silent_connections_of_one_key_take_nobody_elses_place() {
     }
     until(|| node.door.counters().garbled == 3).await;
     let mut good = world.join_as(2, 0).await;
-    assert!(matches!(good.hear().await, Some(MeshFrame::Hello(_))));
+    assert!(matches!(good.receive().await, Some(MeshFrame::Hello(_))));
 }
 
 #[tokio::test]
@@ -270,14 +270,14 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
     for (reason, garbage) in cases {
         let before = node.counters(1).rejects.get(reason).copied().unwrap_or(0);
         let mut fake = world.join_as(1, 0).await;
-        assert!(matches!(fake.hear().await, Some(MeshFrame::Hello(_))), "{reason}");
+        assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))), "{reason}");
         fake.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"good") }).await;
         assert_eq!(&node.message().await.1[..], b"good");
         fake.say_bytes(garbage).await;
-        assert_eq!(fake.hear().await, None, "closed");
+        assert_eq!(fake.receive().await, None, "closed");
         assert_eq!(node.counters(1).rejects[reason], before + 1);
         let mut soon = world.join_as(1, 0).await;
-        assert!(soon.hear_refusal().await.contains("too soon"));
+        assert!(soon.receive_refusal().await.contains("too soon"));
         tokio::time::sleep(world.limits.penalty).await;
     }
     assert!(!node.counters(1).heard);
@@ -330,7 +330,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_the_oldest_messages
     assert_eq!(numbers(&friend.messages(100).await[&0]), (0..100).collect::<Vec<_>>(), "others are not affected");
     let mut heard = Vec::new();
     while heard.last() != Some(&(last - 1)) {
-        match asleep.hear().await {
+        match asleep.receive().await {
             Some(MeshFrame::Consensus { message, .. }) => heard.extend(numbers(&[message])),
             Some(_) => {}
             None => panic!("closed"),
@@ -392,7 +392,7 @@ async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
     let world = World::new(2).await;
     let mut node = world.start(0).await;
     let mut fake = world.join_as(1, 0).await;
-    assert!(matches!(fake.hear().await, Some(MeshFrame::Hello(_))));
+    assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
     let key = FrontendKey::generate().unwrap();
     let credential = Credential::issue(GroupId([8; 32]), key.id(), &certificate("stranger")).unwrap();
     fake.say(MeshFrame::Introduce { group: GROUP, credential }).await;
@@ -425,21 +425,21 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
     let mut link = mute.accept().await;
     node.connected([1]).await;
     let mut pings = 0;
-    while let Some(frame) = link.hear().await {
+    while let Some(frame) = link.receive().await {
         pings += usize::from(frame == MeshFrame::Ping);
     }
     assert!(pings >= 3, "{pings}");
     assert!(matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1))));
     // Dialled by us: while we ask, we are answered; then we are forgotten.
     let mut fake = world.join_as(1, 0).await;
-    assert!(matches!(fake.hear().await, Some(MeshFrame::Hello(_))));
+    assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
     for _ in 0..10 {
         fake.say(MeshFrame::Ping).await;
-        assert_eq!(fake.hear().await, Some(MeshFrame::Pong));
+        assert_eq!(fake.receive().await, Some(MeshFrame::Pong));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert!(node.counters(1).heard);
-    assert_eq!(fake.hear().await, None);
+    assert_eq!(fake.receive().await, None);
     until(|| !node.counters(1).heard).await;
     assert!(node.counters(1).rejects.is_empty(), "silence is no offence");
 }
@@ -449,10 +449,10 @@ async fn a_second_link_of_a_peer_replaces_the_first() {
     let world = World::new(2).await;
     let mut node = world.start(0).await;
     let mut older = world.join_as(1, 0).await;
-    assert!(matches!(older.hear().await, Some(MeshFrame::Hello(_))));
+    assert!(matches!(older.receive().await, Some(MeshFrame::Hello(_))));
     let mut newer = world.join_as(1, 0).await;
-    assert!(matches!(newer.hear().await, Some(MeshFrame::Hello(_))));
-    assert_eq!(older.hear().await, None);
+    assert!(matches!(newer.receive().await, Some(MeshFrame::Hello(_))));
+    assert_eq!(older.receive().await, None);
     newer.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"newer") }).await;
     assert_eq!(&node.message().await.1[..], b"newer");
     assert!(node.counters(1).heard);

@@ -14,12 +14,12 @@ use tokio::time::Instant;
 
 use super::failure::Failure;
 use super::limits::{
-    ASKED_AT_ONCE_BYTES, ASKED_BYTES_MAX, ASKS_AHEAD_MAX, JUDGED_BLOCKS_MAX, JUDGED_BYTES_MAX, STORED_AT_ONCE_MAX,
+    ASKED_AT_ONCE_BYTES, ASKED_BYTES_MAX, ASKS_AHEAD_MAX, STORED_AT_ONCE_MAX, VERIFYING_BLOCKS_MAX, VERIFYING_BYTES_MAX,
 };
-use super::store::{Judged, Rules};
+use super::store::{Rules, Verified};
 
 /// What came of judging a block.
-pub(super) type Judgement = Result<Judged, Failure>;
+pub(super) type VerifyResult = Result<Verified, Failure>;
 
 /// The blocks on their way.
 pub(super) struct Flow {
@@ -35,8 +35,8 @@ pub(super) struct Flow {
     began: Instant,
     until: Instant,
     /// In the order of their numbers.
-    judging: FuturesOrdered<BoxFuture<'static, Judgement>>,
-    judging_bytes: usize,
+    verifying: FuturesOrdered<BoxFuture<'static, VerifyResult>>,
+    verifying_bytes: usize,
 }
 
 /// How an answer ended.
@@ -61,8 +61,8 @@ impl Flow {
             coming: from,
             began: now,
             until: now,
-            judging: FuturesOrdered::new(),
-            judging_bytes: 0,
+            verifying: FuturesOrdered::new(),
+            verifying_bytes: 0,
         }
     }
 
@@ -93,7 +93,7 @@ impl Flow {
 
     /// Is anything on its way?
     pub(super) fn is_under_way(&self) -> bool {
-        !self.asks.is_empty() || !self.judging.is_empty()
+        !self.asks.is_empty() || !self.verifying.is_empty()
     }
 
     /// Until when the source has time for the answer that it is at.
@@ -113,7 +113,7 @@ impl Flow {
 
     /// May another block come?
     pub(super) fn has_room(&self) -> bool {
-        self.judging.len() < JUDGED_BLOCKS_MAX && self.judging_bytes < JUDGED_BYTES_MAX
+        self.verifying.len() < VERIFYING_BLOCKS_MAX && self.verifying_bytes < VERIFYING_BYTES_MAX
     }
 
     /// Is this the block that must come now?
@@ -122,10 +122,10 @@ impl Flow {
     }
 
     /// The awaited block has come; a body of so many bytes, which is being judged.
-    pub(super) fn on_block(&mut self, bytes: usize, judging: BoxFuture<'static, Judgement>) {
+    pub(super) fn on_block(&mut self, bytes: usize, verifying: BoxFuture<'static, VerifyResult>) {
         self.coming += 1;
-        self.judging_bytes += bytes;
-        self.judging.push_back(judging);
+        self.verifying_bytes += bytes;
+        self.verifying.push_back(verifying);
     }
 
     /// The answer is said to end before this block. `None` if that is not where it is.
@@ -146,26 +146,26 @@ impl Flow {
     }
 
     /// What came of the next block in order; `None` if none is being judged. Cancel-safe.
-    pub(super) async fn judged(&mut self) -> Option<Judgement> {
-        let judged = self.judging.next().await?;
-        self.on_judged(&judged);
-        Some(judged)
+    pub(super) async fn verified(&mut self) -> Option<VerifyResult> {
+        let verified = self.verifying.next().await?;
+        self.on_verified(&verified);
+        Some(verified)
     }
 
     /// The block that was judged, with those after it that are ready too, up to one that is refused.
-    pub(super) fn ready(&mut self, first: Judgement) -> (Vec<Judged>, Option<Failure>) {
+    pub(super) fn ready(&mut self, first: VerifyResult) -> (Vec<Verified>, Option<Failure>) {
         let (mut blocks, mut next) = (Vec::new(), Some(first));
-        while let Some(judgement) = next {
-            match judgement {
-                Ok(judged) => blocks.push(judged),
+        while let Some(result) = next {
+            match result {
+                Ok(verified) => blocks.push(verified),
                 Err(refused) => return (blocks, Some(refused)),
             }
             next = match blocks.len() < STORED_AT_ONCE_MAX {
-                true => self.judging.next().now_or_never().flatten(),
+                true => self.verifying.next().now_or_never().flatten(),
                 false => None,
             };
-            if let Some(judgement) = &next {
-                self.on_judged(judgement);
+            if let Some(result) = &next {
+                self.on_verified(result);
             }
         }
         (blocks, None)
@@ -173,11 +173,11 @@ impl Flow {
 
     /// A block was not stored, so nothing after it can be.
     pub(super) fn forget(&mut self) {
-        self.judging = FuturesOrdered::new();
+        self.verifying = FuturesOrdered::new();
     }
 
-    fn on_judged(&mut self, judgement: &Judgement) {
+    fn on_verified(&mut self, result: &VerifyResult) {
         // After one that is refused nothing more is taken in, so its bytes need not be known.
-        self.judging_bytes -= judgement.as_ref().map_or(0, Judged::bytes);
+        self.verifying_bytes -= result.as_ref().map_or(0, Verified::bytes);
     }
 }

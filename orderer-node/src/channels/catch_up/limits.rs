@@ -50,9 +50,9 @@ pub(super) const FIRST_BLOCK_BYTES: usize = 64 << 10;
 
 /// Blocks that may be judged at a time, and bytes of their bodies, unless a single one is larger. Nothing is read from
 /// the source meanwhile that would be more. A body is held twice, as it came and as it is stored.
-pub(super) const JUDGED_BLOCKS_MAX: usize = 32;
-/// See [`JUDGED_BLOCKS_MAX`].
-pub(super) const JUDGED_BYTES_MAX: usize = 4 << 20;
+pub(super) const VERIFYING_BLOCKS_MAX: usize = 32;
+/// See [`VERIFYING_BLOCKS_MAX`].
+pub(super) const VERIFYING_BYTES_MAX: usize = 4 << 20;
 
 /// Blocks that are stored in one turn, if so many are ready.
 pub(super) const STORED_AT_ONCE_MAX: usize = 16;
@@ -65,4 +65,4 @@ pub(super) const STUCK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 // An answer is cut short only where blocks have become much larger from one to the next.
 const _: () = assert!(ASKED_AT_ONCE_BYTES * 4 <= block_store::fetch::ANSWER_BYTES_MAX);
-const _: () = assert!(STORED_AT_ONCE_MAX <= JUDGED_BLOCKS_MAX);
+const _: () = assert!(STORED_AT_ONCE_MAX <= VERIFYING_BLOCKS_MAX);

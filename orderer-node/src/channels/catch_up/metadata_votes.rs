@@ -35,7 +35,7 @@ impl Opinions {
     }
 
     /// A member gives this as the signatures slot of a block. What no correct member signs counts as nothing said: it has spoken all the same.
-    pub(super) fn hear(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
+    pub(super) fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
         let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
         let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
         let mut by_number = self.by_number();
@@ -58,8 +58,8 @@ impl Opinions {
         let Opinion { values, is_settled } = by_number.get(&number)?;
         // Of equals the first one.
         let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
-        let heard: usize = values.iter().map(|(_, members)| members.len()).sum();
-        let is_clear = *is_settled || heard >= self.sources || self.view.is_any_correct(*members);
+        let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
+        let is_clear = *is_settled || voters >= self.sources || self.view.is_any_correct(*members);
         is_clear.then(|| value.clone())
     }
 
@@ -100,22 +100,22 @@ mod tests {
     fn a_value_is_signed_that_a_correct_member_gives() {
         let opinions = Opinions::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
         let (right, wrong) = (Bytes::from_static(b"instance 7"), Bytes::from_static(b"instance 9"));
-        let hear = |number, source, value: &Bytes| {
-            opinions.hear(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
+        let record = |number, source, value: &Bytes| {
+            opinions.record(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
             opinions.value(number)
         };
-        assert_eq!(hear(1, 3, &wrong), None);
-        assert_eq!(hear(1, 3, &right), None, "its first word counts");
-        assert_eq!(hear(2, 0, &right), None, "that is another block");
-        assert_eq!(hear(1, 0, &right), None);
-        assert_eq!(hear(1, 1, &right), Some(right));
+        assert_eq!(record(1, 3, &wrong), None);
+        assert_eq!(record(1, 3, &right), None, "its first word counts");
+        assert_eq!(record(2, 0, &right), None, "that is another block");
+        assert_eq!(record(1, 0, &right), None);
+        assert_eq!(record(1, 1, &right), Some(right));
         assert_eq!(opinions.first_unclear(1..4), Some(2));
         opinions.forget(1);
-        assert_eq!(hear(3, 3, &wrong), None);
+        assert_eq!(record(3, 3, &wrong), None);
         opinions.settle(3..4);
         assert_eq!(opinions.value(3), Some(wrong), "nobody else can be reached");
-        opinions.hear(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
-        assert_eq!(hear(5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
+        opinions.record(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
+        assert_eq!(record(5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
         opinions.settle(4..6);
         assert_eq!((opinions.value(4), opinions.value(5)), (Some(Bytes::new()), Some(Bytes::new())));
     }

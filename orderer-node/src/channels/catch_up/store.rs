@@ -42,13 +42,13 @@ pub(super) struct BlockStore {
 pub(super) struct Rules {
     last_config: u64,
     /// None if the configuration cannot be read in this version, or is another group's: no certificate is believed then.
-    judge: Option<CertificateVerifier>,
+    verifier: Option<CertificateVerifier>,
     /// Of blocks that others made: they are certified if a peer would take them. None behind the last of these.
     others: Option<(u64, BlockVerifier)>,
 }
 
 /// A block that is the expected one, ready to be stored.
-pub(super) struct Judged {
+pub(super) struct Verified {
     expected: Expected,
     given: GivenBlock,
     source: ReplicaId,
@@ -96,13 +96,13 @@ pub(super) struct Stored {
 impl BlockStore {
     /// Judges a block by itself: it must be the expected one. Its certificate is judged by these rules. Takes long, and
     /// leaves the ledger alone: any number of blocks can be judged at a time.
-    pub(super) fn judge(
+    pub(super) fn verify_block(
         &self,
         rules: Arc<Rules>,
         expected: Expected,
         given: GivenBlock,
         source: ReplicaId,
-    ) -> Result<Judged, Failure> {
+    ) -> Result<Verified, Failure> {
         let Expected { number, previous_hash, .. } = expected;
         let (data, data_hash) =
             check_body(expected, &given.body).map_err(|what| Failure::Lie((Misbehaviour::WrongBody, what)))?;
@@ -113,12 +113,12 @@ impl BlockStore {
         };
         let is_config = is_config(&data.data);
         let last_config = if is_config { number } else { rules.last_config };
-        let signatures = rules.judge(&header, &given.signatures, last_config);
+        let signatures = rules.verify_signatures(&header, &given.signatures, last_config);
         if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
-            self.opinions.hear(number, source, &given.signatures);
+            self.opinions.record(number, source, &given.signatures);
         }
         let signed = self.sign((header, data), last_config, signatures);
-        Ok(Judged { expected, given, source, rules, signed, is_config })
+        Ok(Verified { expected, given, source, rules, signed, is_config })
     }
 
     /// The block with our signature over what the others sign.
@@ -151,10 +151,10 @@ impl BlockStore {
 
     /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of them.
     /// Takes long: not for a task.
-    pub(super) fn put(&self, blocks: Vec<Judged>, rules: Arc<Rules>) -> Put {
+    pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> Put {
         let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
-        for judged in blocks {
-            match self.put_one(judged, &mut put.rules) {
+        for verified in blocks {
+            match self.put_one(verified, &mut put.rules) {
                 Ok(stored) => put.stored.push(stored),
                 Err(refused) => {
                     put.outcome = Err(refused);
@@ -165,23 +165,23 @@ impl BlockStore {
         put
     }
 
-    fn put_one(&self, judged: Judged, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
+    fn put_one(&self, verified: Verified, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
         // It was judged before a config block ahead of it had been stored.
-        let is_outdated = !Arc::ptr_eq(&judged.rules, rules);
-        let judged = if is_outdated {
-            self.judge(Arc::clone(rules), judged.expected, judged.given, judged.source)?
+        let is_outdated = !Arc::ptr_eq(&verified.rules, rules);
+        let verified = if is_outdated {
+            self.verify_block(Arc::clone(rules), verified.expected, verified.given, verified.source)?
         } else {
-            judged
+            verified
         };
-        let number = judged.expected.number;
-        let Signed { encoded, certificate, complaint } = judged.signed?;
+        let number = verified.expected.number;
+        let Signed { encoded, certificate, complaint } = verified.signed?;
         self.ledger.append(number, encoded)?;
         let is_certified = certificate.is_some();
         if let Some(slot0) = certificate {
             self.ledger.certify(number, slot0)?;
         }
         self.opinions.forget(number);
-        if judged.is_config {
+        if verified.is_config {
             *rules = self.rules_after(number)?;
         }
         Ok(Stored { is_certified, complaint })
@@ -194,8 +194,8 @@ impl BlockStore {
         let block = Block::decode(stored.encoded()).map_err(|_| malformed())?;
         let last_config = last_config_index(&block).map_err(|_| malformed())?;
         let others = self.rules_of_others(number);
-        let judge = match CertificateVerifier::after(&self.ledger, number, &self.group) {
-            Ok(judge) => Some(judge),
+        let verifier = match CertificateVerifier::after(&self.ledger, number, &self.group) {
+            Ok(verifier) => Some(verifier),
             Err(VerifierError::History(HistoryError::Ledger(error))) => return Err(error.into()),
             Err(error) => {
                 if others.is_none() {
@@ -204,7 +204,7 @@ impl BlockStore {
                 None
             }
         };
-        Ok(Arc::new(Rules { last_config, judge, others }))
+        Ok(Arc::new(Rules { last_config, verifier, others }))
     }
 
     /// The rules for the block after this one, if others made it.
@@ -214,7 +214,7 @@ impl BlockStore {
     }
 }
 
-impl Judged {
+impl Verified {
     /// Bytes of its body.
     pub(super) fn bytes(&self) -> usize {
         self.given.body.len()
@@ -225,7 +225,7 @@ impl Rules {
     /// The certificate in what a source gives as a block's signatures, if it is one. It vouches for the metadata value, too, but not
     /// for the config block that this names: we know that one ourselves, what is stored is built upon it, and on some channels a
     /// single liar makes a certificate.
-    fn judge(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
+    fn verify_signatures(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
         let decode = || Metadata::decode(given.clone()).map_err(|error| error.to_string());
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
             let metadata = BlockMetadata { metadata: vec![given.clone()] };
@@ -239,9 +239,9 @@ impl Rules {
             }
             (slot0, true)
         } else {
-            let Some(judge) = &self.judge else { return Ok(Signatures::Unknown) };
+            let Some(verifier) = &self.verifier else { return Ok(Signatures::Unknown) };
             let slot0 = decode()?;
-            match judge.judge(header, &slot0) {
+            match verifier.judge(header, &slot0) {
                 Verdict::Certified => (slot0, true),
                 Verdict::TooFew => (slot0, false),
                 Verdict::Wrong(what) => return Err(what),

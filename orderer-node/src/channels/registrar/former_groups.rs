@@ -24,7 +24,7 @@ pub(super) struct FormerGroups {
     /// Where the folders of groups are.
     groups: PathBuf,
     /// The sequence of the configuration that was looked at last, and whether its group was one of these.
-    judged: Mutex<Option<(u64, bool)>>,
+    cached: Mutex<Option<(u64, bool)>>,
 }
 
 impl Inner {
@@ -46,7 +46,7 @@ impl Inner {
             ledger.sync()?;
             self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
         }
-        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), judged: Mutex::default() })
+        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), cached: Mutex::default() })
     }
 
     /// Has a channel that is joined here moved from this group? In doubt it has. Reads files.
@@ -84,18 +84,18 @@ impl FormerGroups {
         if self.noted.is_empty() {
             return false;
         }
-        let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, is_closed)) = judged.filter(|(at, _)| *at == sequence) {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, is_closed)) = cached.filter(|(at, _)| *at == sequence) {
             return is_closed;
         }
-        let judge = || {
+        let compute = || {
             let all = consenter_spans(ledger)?;
             let span = span_of(&all, next.max(1)).context("no configuration")?;
             let has_later = all.last().is_some_and(|newest| newest.moves > span.moves);
             self.is_closed(ledger, span.group(&self.settings)?.id(), has_later)
         };
-        let is_closed = judge().unwrap_or(false);
-        *judged = Some((sequence, is_closed));
+        let is_closed = compute().unwrap_or(false);
+        *cached = Some((sequence, is_closed));
         is_closed
     }
 }

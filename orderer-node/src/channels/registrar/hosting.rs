@@ -66,7 +66,7 @@ pub struct HostingSetup {
     /// Checks what clients send.
     pub verify: WorkPool,
     /// Checks what the other members say.
-    pub hear: WorkPool,
+    pub record: WorkPool,
     /// Signs.
     pub sign: WorkPool,
     /// Where links of other replicas come in.
@@ -285,8 +285,8 @@ impl Hosting {
         stored_settings::keep(&setup.dir, &ordering)?;
         let vote_key = Arc::new(VoteKey::derive(&pinned));
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        keyring.levels().hear(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
-        keyring.levels().hear_release(me, Some(Notice::among_members(&setup.limits)));
+        keyring.levels().record(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
+        keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.terms(),
@@ -322,7 +322,7 @@ impl Hosting {
             mesh: (mesh.clone(), events),
             sources: BlockSource::of_group(&ordering, me, &setup.mesh_identity, &directory),
             verify: setup.verify.clone(),
-            hear: setup.hear.clone(),
+            record: setup.record.clone(),
             sign: setup.sign.clone(),
             left_overs: left_overs.clone(),
             faults: setup.faults.clone(),

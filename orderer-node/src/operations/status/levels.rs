@@ -38,7 +38,7 @@ impl LevelReport {
             MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
         };
         let members = (0..).zip(host.group.consenters()).map(member).collect();
-        Self { group: hex::encode(hosted.id().0), level: host.judge.level().0, highest: Level::HIGHEST.0, members }
+        Self { group: hex::encode(hosted.id().0), level: host.validator.level().0, highest: Level::HIGHEST.0, members }
     }
 }
 

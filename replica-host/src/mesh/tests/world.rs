@@ -313,13 +313,13 @@ impl Fake {
     }
 
     /// The next frame; `None` when the connection is closed or broken.
-    pub(crate) async fn hear(&mut self) -> Option<frame::MeshFrame> {
+    pub(crate) async fn receive(&mut self) -> Option<frame::MeshFrame> {
         let frame = timeout(Duration::from_secs(20), self.reader.read_frame()).await.expect("a frame in time");
         frame.ok().flatten().map(|frame| frame::MeshFrame::decode(frame).unwrap())
     }
 
-    pub(crate) async fn hear_refusal(&mut self) -> String {
-        match self.hear().await {
+    pub(crate) async fn receive_refusal(&mut self) -> String {
+        match self.receive().await {
             Some(frame::MeshFrame::Refused(refusal)) => refusal.reason,
             other => panic!("{other:?}"),
         }
@@ -338,7 +338,7 @@ impl FakeListener {
         let (stream, _) = self.tcp.accept().await.unwrap();
         let stream = tls::accept(stream, Arc::clone(&self.tls)).await.unwrap();
         let mut fake = Fake::over(FakeStream::Right(Box::new(stream)));
-        assert!(matches!(fake.hear().await, Some(frame::MeshFrame::Hello(_))));
+        assert!(matches!(fake.receive().await, Some(frame::MeshFrame::Hello(_))));
         fake.say(self.hello.clone()).await;
         fake
     }

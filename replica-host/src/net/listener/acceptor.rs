@@ -32,7 +32,7 @@ pub type Judge = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
 pub struct Acceptor {
     sender: mpsc::Sender<Accepted>,
     places: Arc<Places>,
-    judge: Option<Arc<Judge>>,
+    classify: Option<Arc<Judge>>,
 }
 
 /// The doors behind one listener. A protocol without a door is not served.
@@ -53,25 +53,25 @@ pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) 
     door_with(PlaceLimits::of(connections_max), None)
 }
 
-/// Makes a door that asks `judge` about the certificate of each visitor before it gives it a place. Connections of those it knows are
+/// Makes a door that asks `classify` about the certificate of each visitor before it gives it a place. Connections of those it knows are
 /// counted by key.
 #[must_use]
-pub fn classifying_acceptor(limits: PlaceLimits, judge: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    door_with(limits, Some(judge))
+pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
+    door_with(limits, Some(classify))
 }
 
-fn door_with(limits: PlaceLimits, judge: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
+fn door_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let (sender, receiver) = mpsc::channel(limits.connections_max.max(1));
-    (Acceptor { sender, places: Places::new(limits), judge }, receiver)
+    (Acceptor { sender, places: Places::new(limits), classify }, receiver)
 }
 
 impl Acceptor {
     /// A place among the open connections, and what the visitor is.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
-        let (standing, owner) = match (&self.judge, certificates.first()) {
+        let (standing, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
             (Some(_), None) => (Priority::Stranger, None),
-            (Some(judge), Some(certificate)) => match judge(certificate) {
+            (Some(classify), Some(certificate)) => match classify(certificate) {
                 Priority::Stranger => (Priority::Stranger, None),
                 known => (known, Spki::of_certificate(certificate).ok()),
             },

@@ -90,7 +90,7 @@ pub(super) struct Place {
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     /// When something came last, in milliseconds since the first connection of this process.
-    heard_ms: AtomicU64,
+    last_read_ms: AtomicU64,
     is_dismissed: AtomicBool,
     /// Reading and writing may be done by two tasks.
     reader: AtomicWaker,
@@ -126,7 +126,7 @@ impl Places {
             dismiss_idlest(&mut taken, &owner);
         }
         let presence = Arc::new(Presence::default());
-        presence.hear();
+        presence.touch();
         taken.entry(visitor.clone()).or_default().push(Arc::clone(&presence));
         let place = Place { places: Arc::clone(self), visitor, presence };
         if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
@@ -227,8 +227,8 @@ impl Owner {
 
 impl Presence {
     /// Something has come.
-    pub(super) fn hear(&self) {
-        self.heard_ms.store(now_ms(), Ordering::Relaxed);
+    pub(super) fn touch(&self) {
+        self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
 
     /// Has the place gone to another? If not, the task of `waker` learns when it does.
@@ -247,7 +247,7 @@ impl Presence {
     }
 
     fn idle(&self, now_ms: u64) -> Duration {
-        Duration::from_millis(now_ms.saturating_sub(self.heard_ms.load(Ordering::Relaxed)))
+        Duration::from_millis(now_ms.saturating_sub(self.last_read_ms.load(Ordering::Relaxed)))
     }
 }
 
@@ -336,7 +336,7 @@ mod tests {
         assert!(enter(&places, Priority::Client, 9).is_none(), "they have only just come");
         std::thread::sleep(Duration::from_millis(60));
         for place in [&early[0], &early[1], &early[3]] {
-            place.presence.hear();
+            place.presence.touch();
         }
         let newcomer = enter(&places, Priority::Client, 9).unwrap();
         assert!(stays(&newcomer));

@@ -69,7 +69,7 @@ impl AsyncRead for Socket {
         let before = buffer.filled().len();
         let read = forward!(self, stream => stream.poll_read(cx, buffer));
         if buffer.filled().len() > before {
-            self.place.presence.hear();
+            self.place.presence.touch();
         }
         read
     }

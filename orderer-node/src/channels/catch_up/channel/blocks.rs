@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{ChannelCatchUp, out_of_place};
 use crate::channels::catch_up::failure::Failure;
-use crate::channels::catch_up::flow::{Flow, Judgement};
+use crate::channels::catch_up::flow::{Flow, VerifyResult};
 use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
 use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
@@ -24,7 +24,7 @@ impl ChannelCatchUp {
         while self.ledger.height() <= section.top() {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
-                Err(Failure::Unclear) => self.hear_all(self.ledger.height()..section.top() + 1).await,
+                Err(Failure::Unclear) => self.collect_votes(self.ledger.height()..section.top() + 1).await,
                 Err(failure) => self.leave(failure)?,
             }
         }
@@ -32,17 +32,17 @@ impl ChannelCatchUp {
     }
 
     /// Hears from one source after the other what these blocks are signed over, until that is clear. Whoever fails is asked once more.
-    async fn hear_all(&mut self, blocks: Range<u64>) {
+    async fn collect_votes(&mut self, blocks: Range<u64>) {
         // The answers to what was asked ahead are for nothing.
         self.hang_up();
         let mut failed: Vec<usize> = (0..self.shared.sources.len()).collect();
-        for round in 0..HEARD_ROUNDS {
+        for round in 0..VOTE_ROUNDS {
             if round > 0 && !failed.is_empty() {
                 sleep(self.shared.limits.silent_avoided).await;
             }
             for source in std::mem::take(&mut failed) {
                 let Some(from) = self.store.opinions.first_unclear(blocks.clone()) else { return };
-                if self.hear(source, from..blocks.end).await.is_none() {
+                if self.ask_for_votes(source, from..blocks.end).await.is_none() {
                     failed.push(source);
                 }
             }
@@ -51,7 +51,7 @@ impl ChannelCatchUp {
     }
 
     /// None if the source gives nothing, or not in time.
-    async fn hear(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
+    async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
         let (source, group) = (&self.shared.sources[source], self.shared.group.id());
         let beginning = async { Reading::begin(source.dial().await?, group).await };
         let mut reading = timeout(self.patience, beginning).await.ok()?.ok()?;
@@ -64,7 +64,7 @@ impl ChannelCatchUp {
                 if given.number != blocks.start || blocks.is_empty() {
                     return None;
                 }
-                self.store.opinions.hear(given.number, source.record().replica(), &given.signatures);
+                self.store.opinions.record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
             if blocks.start == from {
@@ -82,8 +82,8 @@ impl ChannelCatchUp {
         let mut flow = Flow::new(from, rules);
         let taken = self.take(section, &mut flow).await;
         // What came before something failed is as good as ever.
-        while let Some(judged) = flow.judged().await {
-            self.put(&mut flow, judged).await?;
+        while let Some(verified) = flow.verified().await {
+            self.put(&mut flow, verified).await?;
         }
         taken
     }
@@ -98,9 +98,9 @@ impl ChannelCatchUp {
             let (since, is_listening) = (Instant::now(), flow.has_room());
             tokio::select! {
                 told = self.next(flow.until()), if is_listening => self.on_told(section, flow, told)?,
-                Some(judged) = flow.judged() => {
+                Some(verified) = flow.verified() => {
                     let away_since = if is_listening { Instant::now() } else { since };
-                    self.put(flow, judged).await?;
+                    self.put(flow, verified).await?;
                     flow.forgive(away_since.elapsed());
                 }
             }
@@ -140,8 +140,8 @@ impl ChannelCatchUp {
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
-        let judging = tokio::spawn(judge(verify, store, rules, expected, (given, source)));
-        flow.on_block(bytes, judging.map(|judged| judged.unwrap_or_else(|_| Err(ended()))).boxed());
+        let verifying = tokio::spawn(verify_block(verify, store, rules, expected, (given, source)));
+        flow.on_block(bytes, verifying.map(|verified| verified.unwrap_or_else(|_| Err(ended()))).boxed());
         Ok(())
     }
 
@@ -160,7 +160,7 @@ impl ChannelCatchUp {
     }
 
     /// Stores a block, and those after it that are ready as well.
-    async fn put(&mut self, flow: &mut Flow, first: Judgement) -> Result<(), Failure> {
+    async fn put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
         let outcome = self.try_put(flow, first).await;
         if outcome.is_err() {
             flow.forget();
@@ -168,7 +168,7 @@ impl ChannelCatchUp {
         outcome
     }
 
-    async fn try_put(&mut self, flow: &mut Flow, first: Judgement) -> Result<(), Failure> {
+    async fn try_put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
         let (blocks, refused) = flow.ready(first);
         let rules = Arc::clone(&flow.rules);
         let put = off_task(&self.store, move |store| store.put(blocks, rules)).await?;
@@ -192,18 +192,18 @@ impl ChannelCatchUp {
 }
 
 /// How often a source that gives nothing is asked what blocks are signed over.
-const HEARD_ROUNDS: usize = 2;
+const VOTE_ROUNDS: usize = 2;
 
 /// Hashing and verifying costs more processor time than anything else here, and one block does not need another for it.
-async fn judge(
+async fn verify_block(
     verify: WorkPool,
     store: Arc<BlockStore>,
     rules: Arc<Rules>,
     expected: Expected,
     (given, source): (GivenBlock, ReplicaId),
-) -> Judgement {
+) -> VerifyResult {
     let _room = verify.room().await.ok_or_else(ended)?;
-    verify.run(move || store.judge(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
+    verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
 }
 
 /// Files are read and written beside the task.

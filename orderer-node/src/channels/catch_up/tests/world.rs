@@ -243,7 +243,7 @@ impl World {
         let disk = DirDisk::open(self.folder.path().join(format!("frontends{replica}"))).unwrap();
         let credentials = CredentialStore::open(Arc::new(disk), self.group.id(), &keyring).unwrap();
         let joined = self.joined(replica, ledger, self.config.clone());
-        let (in_force, judge) = BodyValidator::new(Verification::Full);
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
         self.in_force.lock().unwrap().push(in_force);
         Arc::new(SessionHost {
             me: ReplicaId(replica),
@@ -259,7 +259,7 @@ impl World {
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),
             verify: WorkPool::start("verify", 1, 16).unwrap(),
-            judge,
+            validator,
             inbox: idle_replica(),
             table: Arc::new(SessionTable::default()),
         })

@@ -27,7 +27,7 @@ impl Hosting {
             }
             tracing::info!(%group, %level, "a channel has brought its level along, and this node consents to it");
             let notice = LevelNotice::inheriting(group, hosted.me, (self.level, level), &pinned);
-            hosted.group.sessions.keyring.levels().hear(hosted.me, Some(notice));
+            hosted.group.sessions.keyring.levels().record(hosted.me, Some(notice));
         }
     }
 
@@ -45,7 +45,7 @@ impl Hosting {
 impl Running {
     fn newly_inherited(&self) -> Option<Level> {
         let host = &self.hosted.group.sessions;
-        if self.origin.group.moves() == 0 || host.judge.level() == Level::HIGHEST {
+        if self.origin.group.moves() == 0 || host.validator.level() == Level::HIGHEST {
             return None;
         }
         let channels = host.channels.list();
@@ -54,7 +54,7 @@ impl Running {
         // They may move on before this group has risen.
         here.clone().for_each(|channel| channel.served.level().carry(said(host.me)));
         let level = here.map(|channel| channel.served.level().carried()).max()?.max(Level::vouched(&host.view, said));
-        (level > said(host.me).max(host.judge.level())).then_some(level)
+        (level > said(host.me).max(host.validator.level())).then_some(level)
     }
 }
 
