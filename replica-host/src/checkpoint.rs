@@ -54,12 +54,12 @@ pub struct CheckpointStore {
     group: GroupId,
     /// Held while files are written and removed.
     changing: Mutex<()>,
-    kept: Mutex<Kept>,
+    kept: Mutex<Retained>,
 }
 
 /// What is on the disk and known to be good.
 #[derive(Debug, Default)]
-struct Kept {
+struct Retained {
     states: BTreeMap<InstanceId, StateFile>,
     certificates: BTreeMap<InstanceId, StableCheckpoint>,
 }
@@ -344,12 +344,12 @@ impl CheckpointStore {
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, Retained> {
         lock(&self.kept)
     }
 }
 
-impl Kept {
+impl Retained {
     /// The certificate of the newest state that is a quorum's.
     fn base(&self) -> Option<&StableCheckpoint> {
         self.states.iter().rev().find_map(|(instance, state)| {

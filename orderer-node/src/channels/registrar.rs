@@ -143,7 +143,7 @@ impl Registrar {
     pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
-        let (store, mut kept) = JoinStore::open(&data_dir.join(JOINED))?;
+        let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         let registrar = Self(Arc::new(Inner {
             data_dir,
             keys,
@@ -155,11 +155,11 @@ impl Registrar {
             took_over_in: OnceLock::new(),
             change: tokio::sync::Mutex::default(),
         }));
-        registrar.0.finish_removals(&kept)?;
+        registrar.0.finish_removals(&joins)?;
         let inner = Arc::clone(&registrar.0);
-        let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut kept).map(|()| kept));
-        let kept = taking_over.await.context("taking over chains")??;
-        registrar.0.take_up(kept.joined).await?;
+        let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut joins).map(|()| joins));
+        let joins = taking_over.await.context("taking over chains")??;
+        registrar.0.take_up(joins.joined).await?;
         tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
         Ok(registrar)
     }

@@ -57,7 +57,7 @@ impl Frontends {
     }
 
     /// Enters a frontend that others speak of. Says whether it is new.
-    pub(super) fn enter_hearsay(&self, credential: &Credential, owner: Spki) -> Result<bool, AdmitError> {
+    pub(super) fn enter_relayed(&self, credential: &Credential, owner: Spki) -> Result<bool, AdmitError> {
         let mut table = self.lock();
         Ok(table.has_place(credential.frontend, &owner)? && table.insert(credential, owner))
     }
@@ -182,9 +182,9 @@ mod tests {
             enter(&frontends, frontend, 1);
         }
         assert!(!enter(&frontends, 0, 1), "it comes again, so another is the first");
-        let hearsay = frontends.enter_hearsay(&credential(2000), key(1));
+        let hearsay = frontends.enter_relayed(&credential(2000), key(1));
         assert!(matches!(hearsay, Err(AdmitError::Full)), "nobody gives way to hearsay");
-        assert!(frontends.enter_hearsay(&credential(2000), key(2)).unwrap());
+        assert!(frontends.enter_relayed(&credential(2000), key(2)).unwrap());
         enter(&frontends, 3000, 1);
         let left: Vec<_> =
             [0, 1, 2, 1000, 2000, 3000].map(id).into_iter().filter(|it| known(&frontends).contains(it)).collect();

@@ -100,7 +100,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn learn(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_hearsay(credential, || self.door.verify(credential))
+        self.enter_relayed(credential, || self.door.verify(credential))
     }
 
     /// The same for a frontend that this node has told of before it was started again: its certificate was judged then.
@@ -108,10 +108,10 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn recall(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_hearsay(credential, || Ok(credential.verify(self.vote_keys.group())?))
+        self.enter_relayed(credential, || Ok(credential.verify(self.vote_keys.group())?))
     }
 
-    fn enter_hearsay(
+    fn enter_relayed(
         &self,
         credential: &Credential,
         verify: impl FnOnce() -> Result<(), AdmitError>,
@@ -122,7 +122,7 @@ impl NodeKeyring {
             return Ok(false);
         }
         verify()?;
-        let is_new = self.frontends.enter_hearsay(credential, owner)?;
+        let is_new = self.frontends.enter_relayed(credential, owner)?;
         Ok(self.noted(is_new))
     }
 

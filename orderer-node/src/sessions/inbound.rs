@@ -152,7 +152,7 @@ impl Session {
             channel,
             joined,
             pushes: self.pushes.clone(),
-            foretold: Arc::default(),
+            sent_early: Arc::default(),
         }
     }
 

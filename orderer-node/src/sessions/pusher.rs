@@ -32,7 +32,7 @@ pub(super) struct Pusher {
     pub(super) joined: Arc<JoinedChannel>,
     pub(super) pushes: mpsc::Sender<Bytes>,
     /// Header hashes of the blocks whose bodies went out before they were decided, by number.
-    pub(super) foretold: Arc<Mutex<BTreeMap<u64, [u8; 32]>>>,
+    pub(super) sent_early: Arc<Mutex<BTreeMap<u64, [u8; 32]>>>,
 }
 
 impl Pusher {
@@ -81,7 +81,7 @@ impl Pusher {
                 }
                 let with_body = self.is_our_turn(number);
                 if with_body {
-                    self.foretold().insert(number, block.header_hash);
+                    self.sent_early().insert(number, block.header_hash);
                 }
                 let Some(push) = self.tentative_push(&block, with_body) else { continue };
                 if self.pushes.send(ToFrontend::Push(push).encode()).await.is_err() {
@@ -134,8 +134,8 @@ impl Pusher {
         self.bodies == Bodies::Pushed && body_source(self.frontend, number, &self.host.view) == self.host.me
     }
 
-    fn foretold(&self) -> MutexGuard<'_, BTreeMap<u64, [u8; 32]>> {
-        self.foretold.lock().unwrap_or_else(PoisonError::into_inner)
+    fn sent_early(&self) -> MutexGuard<'_, BTreeMap<u64, [u8; 32]>> {
+        self.sent_early.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn tentative_push(&self, block: &TentativeBlock, with_body: bool) -> Option<Push> {
@@ -154,17 +154,17 @@ impl Pusher {
     /// The body goes along if it is our turn and it has not gone out before.
     async fn push_decided(&self, number: u64) -> bool {
         let mut with_body = self.is_our_turn(number);
-        if with_body && let Some(foretold) = self.take_foretold(number) {
+        if with_body && let Some(sent_early) = self.take_sent_early(number) {
             let stored = self.joined.ledger.read(number).ok().flatten();
-            with_body = stored.is_none_or(|block| block.header.hash() != foretold);
+            with_body = stored.is_none_or(|block| block.header.hash() != sent_early);
         }
         self.push(number, with_body).await
     }
 
-    fn take_foretold(&self, number: u64) -> Option<[u8; 32]> {
-        let mut foretold = self.foretold();
-        let later = foretold.split_off(&number.saturating_add(1));
-        std::mem::replace(&mut *foretold, later).remove(&number)
+    fn take_sent_early(&self, number: u64) -> Option<[u8; 32]> {
+        let mut sent_early = self.sent_early();
+        let later = sent_early.split_off(&number.saturating_add(1));
+        std::mem::replace(&mut *sent_early, later).remove(&number)
     }
 
     /// Says whether the frontend is still there and the block was.
@@ -236,7 +236,7 @@ mod tests {
         let host = world.host(replica, ledger);
         let (pushes, mut queue) = mpsc::channel(1);
         let joined = host.channels.get(&channel()).unwrap();
-        let (frontend, foretold) = (FrontendId([0; 32]), Arc::default());
+        let (frontend, sent_early) = (FrontendId([0; 32]), Arc::default());
         let bodies = Bodies::SharedLedger;
         // What clients sent keeps the thread that checks it busy, for longer than this test takes.
         let (done, working) = std::sync::mpsc::channel::<()>();
@@ -245,7 +245,7 @@ mod tests {
         tokio::task::yield_now().await;
 
         let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
-        let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, foretold };
+        let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early };
         let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_decided(number));
         assert!(pushing.await.expect("no block waits for what clients send"));
         drop(done);

@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::Shared;
 use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
-use super::metadata_votes::Opinions;
+use super::metadata_votes::MetadataVotes;
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
-use super::source::Choice;
+use super::source::SourceChoice;
 use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
@@ -30,7 +30,7 @@ pub(super) struct ChannelCatchUp {
     channel: ChannelId,
     ledger: Arc<Ledger>,
     store: Arc<BlockStore>,
-    choice: Choice,
+    choice: SourceChoice,
     patience: Duration,
     /// Size of recent blocks.
     usual_block_bytes: usize,
@@ -57,14 +57,14 @@ impl ChannelCatchUp {
             signer: shared.signer.clone(),
             style,
             taken_up_at,
-            opinions: Opinions::new(shared.group.view().clone(), shared.sources.len()),
+            votes: MetadataVotes::new(shared.group.view().clone(), shared.sources.len()),
         };
         Self {
             shared: Arc::clone(shared),
             channel,
             ledger,
             store: Arc::new(store),
-            choice: Choice::new(shared.sources.len()),
+            choice: SourceChoice::new(shared.sources.len()),
             patience: shared.limits.patience_min,
             usual_block_bytes: FIRST_BLOCK_BYTES,
             source: 0,
@@ -148,7 +148,9 @@ impl ChannelCatchUp {
             return Err(Failure::Lacks);
         }
         for link in links.iter().take(count as usize) {
-            section.push(link).map_err(|broken| Failure::Lie((Misbehaviour::WrongHeader, broken.to_string())))?;
+            section
+                .push(link)
+                .map_err(|broken| Failure::Misbehaved((Misbehaviour::WrongHeader, broken.to_string())))?;
             self.progress = Instant::now();
         }
         Ok(())
@@ -193,7 +195,7 @@ impl ChannelCatchUp {
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => limits.lacking_avoided,
-            Failure::Lie((misbehaviour, what)) => {
+            Failure::Misbehaved((misbehaviour, what)) => {
                 self.complain(misbehaviour, &what);
                 limits.liar_avoided
             }
@@ -255,5 +257,5 @@ impl ChannelCatchUp {
 }
 
 fn out_of_place() -> Failure {
-    Failure::Lie((Misbehaviour::Garbage, "an answer to something else".to_owned()))
+    Failure::Misbehaved((Misbehaviour::Garbage, "an answer to something else".to_owned()))
 }

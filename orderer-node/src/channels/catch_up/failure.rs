@@ -9,7 +9,7 @@ use crate::fault::Fault;
 /// Why a source has to be left for another.
 pub(super) enum Failure {
     /// It does what no correct node does.
-    Lie(Complaint),
+    Misbehaved(Complaint),
     /// It gave nothing in time.
     Silent,
     /// It gave something, and not all of it in time.

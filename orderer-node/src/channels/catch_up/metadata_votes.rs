@@ -14,22 +14,22 @@ use prost::Message as _;
 
 /// What was heard of the blocks that are fetched next.
 #[derive(Debug)]
-pub(super) struct Opinions {
+pub(super) struct MetadataVotes {
     view: View,
     /// How many members can be asked.
     sources: usize,
-    by_number: Mutex<BTreeMap<u64, Opinion>>,
+    by_number: Mutex<BTreeMap<u64, BlockVotes>>,
 }
 
 #[derive(Debug, Default)]
-struct Opinion {
+struct BlockVotes {
     /// Who gave which value, in the order in which they came.
     values: Vec<(Bytes, Voters)>,
     /// Was everybody asked who can be reached?
     is_settled: bool,
 }
 
-impl Opinions {
+impl MetadataVotes {
     pub(super) fn new(view: View, sources: usize) -> Self {
         Self { view, sources, by_number: Mutex::default() }
     }
@@ -55,7 +55,7 @@ impl Opinions {
     /// What to sign, once that is clear. What most say must do when everybody was asked: a block without a useful signature is better than none.
     pub(super) fn value(&self, number: u64) -> Option<Bytes> {
         let by_number = self.by_number();
-        let Opinion { values, is_settled } = by_number.get(&number)?;
+        let BlockVotes { values, is_settled } = by_number.get(&number)?;
         // Of equals the first one.
         let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
         let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
@@ -80,7 +80,7 @@ impl Opinions {
         *by_number = by_number.split_off(&(number + 1));
     }
 
-    fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, Opinion>> {
+    fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, BlockVotes>> {
         self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -98,25 +98,25 @@ mod tests {
 
     #[test]
     fn a_value_is_signed_that_a_correct_member_gives() {
-        let opinions = Opinions::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
+        let votes = MetadataVotes::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
         let (right, wrong) = (Bytes::from_static(b"instance 7"), Bytes::from_static(b"instance 9"));
         let record = |number, source, value: &Bytes| {
-            opinions.record(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
-            opinions.value(number)
+            votes.record(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
+            votes.value(number)
         };
         assert_eq!(record(1, 3, &wrong), None);
         assert_eq!(record(1, 3, &right), None, "its first word counts");
         assert_eq!(record(2, 0, &right), None, "that is another block");
         assert_eq!(record(1, 0, &right), None);
         assert_eq!(record(1, 1, &right), Some(right));
-        assert_eq!(opinions.first_unclear(1..4), Some(2));
-        opinions.forget(1);
+        assert_eq!(votes.first_unclear(1..4), Some(2));
+        votes.forget(1);
         assert_eq!(record(3, 3, &wrong), None);
-        opinions.settle(3..4);
-        assert_eq!(opinions.value(3), Some(wrong), "nobody else can be reached");
-        opinions.record(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
+        votes.settle(3..4);
+        assert_eq!(votes.value(3), Some(wrong), "nobody else can be reached");
+        votes.record(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
         assert_eq!(record(5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
-        opinions.settle(4..6);
-        assert_eq!((opinions.value(4), opinions.value(5)), (Some(Bytes::new()), Some(Bytes::new())));
+        votes.settle(4..6);
+        assert_eq!((votes.value(4), votes.value(5)), (Some(Bytes::new()), Some(Bytes::new())));
     }
 }

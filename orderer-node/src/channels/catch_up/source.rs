@@ -76,38 +76,38 @@ impl BlockSource {
 
 /// Which of the sources to ask, by what came of asking them. No clock here.
 #[derive(Debug)]
-pub(super) struct Choice(Vec<Standing>);
+pub(super) struct SourceChoice(Vec<SourceState>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Standing {
+struct SourceState {
     avoided_until: Option<Instant>,
     /// Time for each block of its last answer; none before the first, so that everybody is tried once.
     pace: Duration,
 }
 
-impl Standing {
+impl SourceState {
     fn is_free(&self, now: Instant) -> bool {
         self.avoided_until.is_none_or(|until| until <= now)
     }
 }
 
-impl Choice {
+impl SourceChoice {
     pub(super) fn new(sources: usize) -> Self {
-        Self(vec![Standing::default(); sources])
+        Self(vec![SourceState::default(); sources])
     }
 
     /// The fastest source that is not avoided. The one that is being asked stays unless another is far better, for a new
     /// connection costs time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
-        let free = self.0.iter().enumerate().filter(|(_, standing)| standing.is_free(now));
-        let (best, fastest) = free.min_by_key(|(_, standing)| standing.pace)?;
+        let free = self.0.iter().enumerate().filter(|(_, state)| state.is_free(now));
+        let (best, fastest) = free.min_by_key(|(_, state)| state.pace)?;
         let stays = self.0.get(current).is_some_and(|known| known.is_free(now) && known.pace <= fastest.pace * 2);
         Some(if stays { current } else { best })
     }
 
     /// When a source may be asked again that is avoided now.
     pub(super) fn next_free(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|standing| standing.avoided_until).min()
+        self.0.iter().filter_map(|state| state.avoided_until).min()
     }
 
     pub(super) fn avoid(&mut self, source: usize, until: Instant) {
@@ -115,7 +115,7 @@ impl Choice {
     }
 
     pub(super) fn on_answered(&mut self, source: usize, pace: Duration) {
-        self.0[source] = Standing { avoided_until: None, pace };
+        self.0[source] = SourceState { avoided_until: None, pace };
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn everybody_is_tried_once_and_then_the_fastest_that_is_not_avoided() {
-        let (now, mut choice) = (Instant::now(), Choice::new(3));
+        let (now, mut choice) = (Instant::now(), SourceChoice::new(3));
         let mut current = 0;
         for (source, millis) in [(0, 40), (1, 10), (2, 30)] {
             current = choice.best(current, now).unwrap();

@@ -19,7 +19,7 @@ use mod_smart::ReplicaId;
 use prost::Message as _;
 
 use super::failure::{Complaint, Failure};
-use super::metadata_votes::Opinions;
+use super::metadata_votes::MetadataVotes;
 use super::section::Expected;
 use crate::channels::verified_chain::{VerifiedChain, good_signatures};
 use crate::execution::signer::{BlockSigner, SignatureStyle};
@@ -35,7 +35,7 @@ pub(super) struct BlockStore {
     /// The last block that the group did not make: the one after which it took the channel up.
     pub(super) taken_up_at: u64,
     /// What the signatures of blocks without a certificate are over.
-    pub(super) opinions: Opinions,
+    pub(super) votes: MetadataVotes,
 }
 
 /// What a configuration says of the blocks under it. The same until the next config block.
@@ -105,7 +105,7 @@ impl BlockStore {
     ) -> Result<Verified, Failure> {
         let Expected { number, previous_hash, .. } = expected;
         let (data, data_hash) =
-            check_body(expected, &given.body).map_err(|what| Failure::Lie((Misbehaviour::WrongBody, what)))?;
+            check_body(expected, &given.body).map_err(|what| Failure::Misbehaved((Misbehaviour::WrongBody, what)))?;
         let header = BlockHeader {
             number,
             previous_hash: Bytes::copy_from_slice(&previous_hash),
@@ -115,7 +115,7 @@ impl BlockStore {
         let last_config = if is_config { number } else { rules.last_config };
         let signatures = rules.verify_signatures(&header, &given.signatures, last_config);
         if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
-            self.opinions.record(number, source, &given.signatures);
+            self.votes.record(number, source, &given.signatures);
         }
         let signed = self.sign((header, data), last_config, signatures);
         Ok(Verified { expected, given, source, rules, signed, is_config })
@@ -130,7 +130,7 @@ impl BlockStore {
     ) -> Result<Signed, Failure> {
         let own_value = || metadata_value(last_config, Bytes::new());
         let known = || {
-            let value = self.opinions.value(header.number).ok_or(Failure::Unclear);
+            let value = self.votes.value(header.number).ok_or(Failure::Unclear);
             value.map(|value| if names(&value, last_config) { value } else { own_value() })
         };
         let (certificate, value, complaint) = match signatures {
@@ -180,7 +180,7 @@ impl BlockStore {
         if let Some(slot0) = certificate {
             self.ledger.certify(number, slot0)?;
         }
-        self.opinions.forget(number);
+        self.votes.forget(number);
         if verified.is_config {
             *rules = self.rules_after(number)?;
         }

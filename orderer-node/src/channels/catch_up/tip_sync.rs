@@ -37,7 +37,7 @@ pub struct Heard {
 
 /// Why a member did not say.
 #[derive(Debug, thiserror::Error)]
-enum Silent {
+enum NoAnswer {
     #[error(transparent)]
     Reading(#[from] ReadingError),
     #[error("no answer in time")]
@@ -53,7 +53,7 @@ impl BlockCatchUp {
     pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> Heard {
         let mut heard = Heard::default();
         for source in &self.shared.sources {
-            match self.level_with(source, channel, ledger, &mut heard.configs).await {
+            match self.sync_with(source, channel, ledger, &mut heard.configs).await {
                 Ok(()) => drop(heard.members.insert(source.replica())),
                 Err(silent) => heard.silent.push(format!("{}: {silent}", source.record().name())),
             }
@@ -62,25 +62,25 @@ impl BlockCatchUp {
     }
 
     /// Afterwards this member has no block more that a peer would take.
-    async fn level_with(
+    async fn sync_with(
         &self,
         source: &BlockSource,
         channel: &ChannelId,
         ledger: &Arc<Ledger>,
         configs: &mut Vec<ChannelConfig>,
-    ) -> Result<(), Silent> {
+    ) -> Result<(), NoAnswer> {
         let patience = self.shared.limits.patience_min;
         let beginning = async {
             let io = source.dial().await.map_err(ReadingError::from)?;
-            Ok::<_, Silent>(Reading::begin(io, self.shared.group.id()).await?)
+            Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
-        let mut reading = timeout(patience, beginning).await.map_err(|_| Silent::Late)??;
+        let mut reading = timeout(patience, beginning).await.map_err(|_| NoAnswer::Late)??;
         let mut chain = off_task(ledger, |ledger| VerifiedChain::below(ledger, ledger.height())).await?;
         loop {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                let told = timeout(patience, reading.next()).await.map_err(|_| Silent::Late)??;
+                let told = timeout(patience, reading.next()).await.map_err(|_| NoAnswer::Late)??;
                 match told {
                     Told::Block(given) if given.number == chain.next() => {
                         let block =
@@ -102,7 +102,7 @@ impl BlockCatchUp {
                         return Ok(());
                     }
                     Told::End(_) => break,
-                    _ => return Err(Silent::OutOfPlace),
+                    _ => return Err(NoAnswer::OutOfPlace),
                 }
             }
         }

@@ -27,11 +27,11 @@ struct Activity {
 pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
     let mut quiet_since: BTreeMap<GroupId, (Activity, Instant)> = BTreeMap::new();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
         let _change = inner.change.lock().await;
         let since = |hosted: Arc<HostedGroup>| {
-            let activity = inner.at_rest(&hosted)?;
+            let activity = inner.idle_activity(&hosted)?;
             let known = quiet_since.get(&hosted.id()).filter(|(before, _)| *before == activity);
             Some((hosted.id(), known.copied().unwrap_or((activity, Instant::now()))))
         };
@@ -42,13 +42,13 @@ pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
             *since = Instant::now();
         }
         inner.hosting.inherit_levels().await;
-        inner.hosting.start_wanted((rest_time / 4).clamp(DEAF_MIN, DEAF_MAX)).await;
+        inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }
 }
 
 impl Inner {
     /// None as long as the group has something to do for a channel of this node.
-    fn at_rest(&self, hosted: &HostedGroup) -> Option<Activity> {
+    fn idle_activity(&self, hosted: &HostedGroup) -> Option<Activity> {
         let is_in_it = |entry: &Entry| matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
         let has_work = self.entries().values().any(is_in_it)
             || self.hosting.has_left_overs(hosted)
@@ -71,8 +71,8 @@ impl Inner {
     }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a group that has ended hears nobody.
-const DEAF_MIN: Duration = Duration::from_secs(1);
-const DEAF_MAX: Duration = Duration::from_secs(5);
+const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);

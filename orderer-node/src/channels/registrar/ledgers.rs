@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 
 use super::join_block::JoinBlock;
-use super::store::Kept;
+use super::store::StoredJoins;
 use super::{Inner, Prepared};
 
 impl Inner {
@@ -59,12 +59,12 @@ impl Inner {
         self.prepare(join, 0, Arc::new(self.open_ledger(id)?))
     }
 
-    pub(super) fn finish_removals(&self, kept: &Kept) -> anyhow::Result<()> {
+    pub(super) fn finish_removals(&self, joins: &StoredJoins) -> anyhow::Result<()> {
         let dir = self.data_dir.join(REMOVED);
         if dir.exists() {
             std::fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
         }
-        kept.removing.iter().try_for_each(|id| self.finish_removal(id))
+        joins.removing.iter().try_for_each(|id| self.finish_removal(id))
     }
 
     /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same name

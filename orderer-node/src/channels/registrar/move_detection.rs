@@ -30,10 +30,10 @@ use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position,
 use crate::execution::joined::JoinedChannel;
 
 /// Looks out for as long as the group orders the channel here.
-pub(super) async fn look_out(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
+pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
     let (mut missed, mut due) = (0, MISSED_MIN);
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = inner.upgrade() else { return };
         // Before it is attached the group is being started. Too few of its members may still have the channel to certify its last block; and a group
         // of nothing but members who came late knows of none.
@@ -90,7 +90,7 @@ impl Inner {
             }
             false
         };
-        if !timeout(LOOKED_FOR, any).await.unwrap_or(false) {
+        if !timeout(SEARCH_TIMEOUT, any).await.unwrap_or(false) {
             return Ok(false);
         }
         self.note_ended(id, &channel.ledger, group)?;
@@ -131,9 +131,9 @@ impl Inner {
 /// Does this orderer have a config block behind what is known that names other consenters?
 async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &VerifiedChain) -> anyhow::Result<bool> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
-    let connection = timeout(ANSWERED_WITHIN, source.connect()).await??;
+    let connection = timeout(ANSWER_TIMEOUT, source.connect()).await??;
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let mut blocks = timeout(ANSWERED_WITHIN, DeliverClient::open(&connection, asker, newest)).await??;
+    let mut blocks = timeout(ANSWER_TIMEOUT, DeliverClient::open(&connection, asker, newest)).await??;
     let mut numbers: Vec<u64> = Vec::new();
     let mut at = last_config_index(&the_one(&mut blocks).await?)?;
     while at >= next {
@@ -168,7 +168,7 @@ async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &Verifi
 async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &BlockHeader) -> anyhow::Result<()> {
     let (mut previous, mut next) = (known.previous_hash(), known.next());
     blocks.seek(Seek::range(next, last.number).with_content(Content::HeadersWithSignatures)).await?;
-    while let Some(block) = timeout(ANSWERED_WITHIN, blocks.next()).await?? {
+    while let Some(block) = timeout(ANSWER_TIMEOUT, blocks.next()).await?? {
         let header = block.header.context("a block without a header")?;
         let is_linked = previous.is_none_or(|hash| header.previous_hash == hash[..]);
         anyhow::ensure!(header.number == next && is_linked, "block {next} does not follow the chain that is here");
@@ -180,20 +180,20 @@ async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &Block
 
 /// The block of a range of one.
 async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
-    let block = timeout(ANSWERED_WITHIN, blocks.next()).await??.context("no block")?;
-    anyhow::ensure!(timeout(ANSWERED_WITHIN, blocks.next()).await??.is_none(), "more than was asked for");
+    let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??.context("no block")?;
+    anyhow::ensure!(timeout(ANSWER_TIMEOUT, blocks.next()).await??.is_none(), "more than was asked for");
     Ok(block)
 }
 
 /// How often a node looks whether it has a quorum.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often in a row it must have none before others are asked: at first, and after many questions in vain.
 const MISSED_MIN: u32 = 5;
 const MISSED_MAX: u32 = 300;
 
 /// How long an orderer may take for a block.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long all of them may take together.
-const LOOKED_FOR: Duration = Duration::from_secs(600);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(600);

@@ -18,7 +18,7 @@ pub(super) struct JoinStore(Arc<dyn Disk>, Mutex<()>);
 
 /// What the folder held when the node started.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct StoredJoins {
     /// Channels with their join blocks.
     pub(super) joined: Vec<(ChannelId, Bytes)>,
     /// Channels whose removal has to be finished.
@@ -37,22 +37,22 @@ pub(super) enum Mark {
 }
 
 impl JoinStore {
-    pub(super) fn open(dir: &Path) -> Result<(Self, Kept), DiskError> {
+    pub(super) fn open(dir: &Path) -> Result<(Self, StoredJoins), DiskError> {
         Self::over(Arc::new(DirDisk::open(dir)?))
     }
 
-    fn over(disk: Arc<dyn Disk>) -> Result<(Self, Kept), DiskError> {
-        let mut kept = Kept::default();
+    fn over(disk: Arc<dyn Disk>) -> Result<(Self, StoredJoins), DiskError> {
+        let mut joins = StoredJoins::default();
         for name in disk.list()? {
             match parse(&name) {
-                Some((channel, State::Joined)) => kept.joined.push((channel, read(&*disk, &name)?)),
-                Some((channel, State::Removing)) => kept.removing.push(channel),
+                Some((channel, State::Joined)) => joins.joined.push((channel, read(&*disk, &name)?)),
+                Some((channel, State::Removing)) => joins.removing.push(channel),
                 Some((_, State::Marked | State::Left)) => {}
                 None if name == NEW => disk.remove(NEW)?,
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
             }
         }
-        Ok((Self(disk, Mutex::default()), kept))
+        Ok((Self(disk, Mutex::default()), joins))
     }
 
     /// Keeps the join block of a channel. Durable when this returns.
@@ -206,25 +206,25 @@ mod tests {
         ChannelId::new(name).unwrap()
     }
 
-    fn reopen(disk: &MemDisk) -> Kept {
+    fn reopen(disk: &MemDisk) -> StoredJoins {
         JoinStore::over(Arc::new(disk.clone())).unwrap().1
     }
 
     #[test]
     fn what_was_kept_is_there_after_a_loss_of_power_and_a_removal_goes_on_where_it_stopped() {
         let disk = MemDisk::default();
-        let (store, kept) = JoinStore::over(Arc::new(disk.clone())).unwrap();
-        assert_eq!(kept, Kept::default());
+        let (store, joins) = JoinStore::over(Arc::new(disk.clone())).unwrap();
+        assert_eq!(joins, StoredJoins::default());
         store.keep(&id("ch"), b"one").unwrap();
         store.keep(&id("a.removing"), b"two").unwrap();
         let joined = vec![(id("a.removing"), Bytes::from_static(b"two")), (id("ch"), Bytes::from_static(b"one"))];
-        assert_eq!(reopen(&disk), Kept { joined: joined.clone(), removing: Vec::new() });
+        assert_eq!(reopen(&disk), StoredJoins { joined: joined.clone(), removing: Vec::new() });
         store.begin_removal(&id("ch")).unwrap();
-        assert_eq!(reopen(&disk), Kept { joined: joined[..1].to_vec(), removing: vec![id("ch")] });
+        assert_eq!(reopen(&disk), StoredJoins { joined: joined[..1].to_vec(), removing: vec![id("ch")] });
         store.end_removal(&id("ch")).unwrap();
-        assert_eq!(reopen(&disk), Kept { joined: joined[..1].to_vec(), removing: Vec::new() });
+        assert_eq!(reopen(&disk), StoredJoins { joined: joined[..1].to_vec(), removing: Vec::new() });
         store.forget(&id("a.removing")).unwrap();
-        assert_eq!(reopen(&disk), Kept::default());
+        assert_eq!(reopen(&disk), StoredJoins::default());
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
         store.keep(&id("ch"), b"one").unwrap();
         store.begin_removal(&id("ch")).unwrap();
         store.end_removal(&id("ch")).unwrap();
-        assert_eq!(reopen(&disk), Kept::default());
+        assert_eq!(reopen(&disk), StoredJoins::default());
         assert_eq!(store.marked(&id("ch")).unwrap(), Some(Mark::Spent));
         assert_eq!(store.marked(&id("h")).unwrap(), None);
     }
@@ -254,7 +254,7 @@ mod tests {
         store.keep(&id("ch"), b"one").unwrap();
         store.begin_removal(&id("ch")).unwrap();
         store.end_removal(&id("ch")).unwrap();
-        assert_eq!((reopen(&disk), store.left(&id("ch")).unwrap()), (Kept::default(), groups));
+        assert_eq!((reopen(&disk), store.left(&id("ch")).unwrap()), (StoredJoins::default(), groups));
     }
 
     #[test]
@@ -284,18 +284,18 @@ mod tests {
         assert_eq!(store.marked(&longest).unwrap(), Some(Mark::Open(7)));
         store.begin_removal(&longest).unwrap();
         drop(store);
-        let (store, kept) = JoinStore::open(folder.path()).unwrap();
-        assert_eq!(kept, Kept { joined: Vec::new(), removing: vec![longest.clone()] });
+        let (store, joins) = JoinStore::open(folder.path()).unwrap();
+        assert_eq!(joins, StoredJoins { joined: Vec::new(), removing: vec![longest.clone()] });
         store.end_removal(&longest).unwrap();
         drop(store);
-        assert_eq!(JoinStore::open(folder.path()).unwrap().1, Kept::default());
+        assert_eq!(JoinStore::open(folder.path()).unwrap().1, StoredJoins::default());
     }
 
     #[test]
     fn a_join_block_that_was_not_written_to_its_end_was_never_joined() {
         let disk = MemDisk::default();
         disk.create(NEW).unwrap().write_at(0, b"half").unwrap();
-        assert_eq!(reopen(&disk), Kept::default());
+        assert_eq!(reopen(&disk), StoredJoins::default());
         assert!(disk.list().unwrap().is_empty());
     }
 }

@@ -63,7 +63,7 @@ impl Inner {
         let refusal = wait_for_refusal(inner.clone(), id.clone(), Arc::clone(&channel));
         let mut tasks =
             vec![AbortOnDropHandle::new(tokio::spawn(moving)), AbortOnDropHandle::new(tokio::spawn(refusal))];
-        let looking = move_detection::look_out(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
+        let looking = move_detection::watch_for_move(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
         if !self.hosting.collects() {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));

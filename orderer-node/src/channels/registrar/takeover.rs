@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use super::Inner;
 use super::hosting::HostedGroup;
 use super::opening::take_up_at;
-use super::store::{Kept, Mark};
+use super::store::{Mark, StoredJoins};
 use crate::channels::catch_up::Heard;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
@@ -32,22 +32,22 @@ use crate::execution::joined::JoinedChannel;
 impl Inner {
     /// Joins the channels whose chains an orderer of Fabric left here. One that cannot be taken over is reported, and
     /// does not keep the others from it. Takes long: not for a task.
-    pub(super) fn take_over(&self, kept: &mut Kept) -> anyhow::Result<()> {
+    pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<()> {
         let began = Instant::now();
         for (id, dir) in chains(&self.data_dir)? {
-            let is_joined = kept.joined.iter().any(|(joined, _)| *joined == id);
+            let is_joined = joins.joined.iter().any(|(joined, _)| *joined == id);
             let is_wanted = match self.store.marked(&id)? {
                 None => !is_joined,
                 // As long as nothing was ordered here, the old orderer may have been started once more.
                 Some(Mark::Asking(_)) => true,
                 Some(Mark::Open(_) | Mark::Spent) => false,
             };
-            if !is_wanted || kept.removing.contains(&id) {
+            if !is_wanted || joins.removing.contains(&id) {
                 continue;
             }
             match self.import(&id, &dir) {
                 Ok(_) if is_joined => {}
-                Ok(genesis) => kept.joined.push((id, genesis)),
+                Ok(genesis) => joins.joined.push((id, genesis)),
                 Err(error) => tracing::error!(channel = %id, from = %dir.display(), error = format!("{error:#}"),
                     "the channel of the orderer that was here before cannot be taken over"),
             }

@@ -77,7 +77,7 @@ impl Hosting {
         }
         hosted.mesh.close();
         drop((hosted, left_overs));
-        match tokio::time::timeout(ENDED_WITHIN, self.unlocked(group)).await {
+        match tokio::time::timeout(END_TIMEOUT, self.unlocked(group)).await {
             Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
             Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
         }
@@ -89,9 +89,9 @@ impl Hosting {
     }
 
     /// Starts the groups that were asked for since the last call, unless they have ended less than this time ago.
-    pub(in crate::channels::registrar) async fn start_wanted(&self, deaf_for: Duration) {
+    pub(in crate::channels::registrar) async fn start_wanted(&self, restart_delay: Duration) {
         let wanted = |on_call: &mut OnCall| {
-            (on_call.mesh.take_knock() && on_call.since.elapsed() >= deaf_for).then(|| {
+            (on_call.mesh.take_knock() && on_call.since.elapsed() >= restart_delay).then(|| {
                 on_call.since = Instant::now();
                 on_call.mesh.group()
             })
@@ -139,6 +139,6 @@ impl Hosting {
 }
 
 /// Longer than a request waits for its configuration, or a left-over for its new group.
-const ENDED_WITHIN: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
