@@ -29,7 +29,7 @@ use replica_host::work_pool::WorkPool;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use self::connections::{bind_unix, frontend_door, serve_clients, serve_frontends};
+use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
@@ -155,8 +155,8 @@ impl Node {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
             None => None,
         };
-        let (mesh_door, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
-        let registrar = self.registrar(config, (&mesh_door, &router), faults.clone()).await?;
+        let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
+        let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
 
         let counters = Arc::new(Counters::default());
         let service = Service::new(self.channels.clone(), router, Arc::clone(&counters))
@@ -165,23 +165,23 @@ impl Node {
         let service = services::bounded(service, config);
         let (grpc, accepted_grpc) = acceptor(descriptors::connections(GRPC_CONNECTIONS_MAX));
         let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
-        let (frontend, accepted_frontends) = frontend_door(registrar.clone());
+        let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
         let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
         let grpc = config.embedded_frontend.then_some(grpc);
-        let doors = match cluster {
+        let acceptors = match cluster {
             Some(_) => Acceptors { grpc, mesh: None, frontend: None },
             None => Acceptors { grpc, ..private.clone() },
         };
         let binds = config.tls.as_ref().is_some_and(|tls| tls.client_auth_required);
         let address = listener.address();
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
-        let mut listeners = vec![listener.start(self.security(config)?, doors, limits)];
+        let mut listeners = vec![listener.start(self.security(config)?, acceptors, limits)];
         if let Some(cluster) = cluster {
             let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
-        tokio::spawn(mesh_door.clone().run(accepted_mesh));
+        tokio::spawn(mesh_acceptor.clone().run(accepted_mesh));
         tokio::spawn(serve_frontends(accepted_frontends, registrar.clone()));
         tokio::spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
         if let Some(path) = &config.sockets.broadcast {
@@ -196,7 +196,7 @@ impl Node {
             channels: self.channels.clone(),
             counters,
             registrar: registrar.clone(),
-            mesh_door,
+            mesh_door: mesh_acceptor,
             listeners,
         };
         let observer = services::observer(config, status, administration, watched)?;
@@ -222,7 +222,7 @@ impl Node {
     async fn registrar(
         &mut self,
         config: &Resolved,
-        (mesh_door, router): (&MeshAcceptor, &Arc<Router>),
+        (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
         faults: Faults,
     ) -> anyhow::Result<Registrar> {
         let hosting = HostingSetup {
@@ -239,7 +239,7 @@ impl Node {
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
             hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
             sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
-            mesh_door: mesh_door.clone(),
+            mesh_door: mesh_acceptor.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
             faults,
         };

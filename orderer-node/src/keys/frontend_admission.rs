@@ -47,14 +47,14 @@ pub enum AdmitError {
 }
 
 /// Judges credentials.
-pub(super) struct FrontendDoor {
+pub(super) struct FrontendAdmission {
     group: GroupId,
     authorities: ArcSwap<Vec<Msp>>,
     /// Says by which keys the members are known.
     members: Option<Arc<Directory>>,
 }
 
-impl FrontendDoor {
+impl FrontendAdmission {
     /// A door for frontends whose certificates these organisations have issued.
     pub(super) fn new(group: GroupId, authorities: Vec<Msp>) -> Self {
         Self { group, authorities: ArcSwap::from_pointee(authorities), members: None }
@@ -124,17 +124,17 @@ mod tests {
     #[test]
     fn frontends_under_an_orderer_organisation_come_in_and_strangers_do_not() {
         let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
-        let door = FrontendDoor::new(GROUP, vec![authority.msp("OrdererMSP")]);
-        door.verify(&credential(GROUP, &authority.issue("frontend"))).unwrap();
-        let stranger = door.verify(&credential(GROUP, &foreign.issue("stranger")));
+        let admission = FrontendAdmission::new(GROUP, vec![authority.msp("OrdererMSP")]);
+        admission.verify(&credential(GROUP, &authority.issue("frontend"))).unwrap();
+        let stranger = admission.verify(&credential(GROUP, &foreign.issue("stranger")));
         assert!(matches!(stranger, Err(AdmitError::Authority(_))));
-        let elsewhere = door.verify(&credential(GroupId([8; 32]), &authority.issue("frontend")));
+        let elsewhere = admission.verify(&credential(GroupId([8; 32]), &authority.issue("frontend")));
         assert!(matches!(elsewhere, Err(AdmitError::Credential(_))));
-        let old = door.verify(&credential(GROUP, &authority.issue_until("old", 2020)));
+        let old = admission.verify(&credential(GROUP, &authority.issue_until("old", 2020)));
         assert!(matches!(old, Err(AdmitError::Expired(_))));
-        door.trust(vec![foreign.msp("Another")]);
-        door.verify(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
-        let left = door.verify(&credential(GROUP, &authority.issue("of one that left")));
+        admission.trust(vec![foreign.msp("Another")]);
+        admission.verify(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
+        let left = admission.verify(&credential(GROUP, &authority.issue("of one that left")));
         assert!(matches!(left, Err(AdmitError::Authority(_))));
     }
 
@@ -148,14 +148,15 @@ mod tests {
             client_key: identity.spki().unwrap(),
         };
         let members = Directory::fixed(vec![vec![contact(&ended)], vec![contact(&unlisted)]]);
-        let mut door = FrontendDoor::new(GROUP, vec![listed.msp("OrdererMSP")]);
+        let mut admission = FrontendAdmission::new(GROUP, vec![listed.msp("OrdererMSP")]);
         assert!(
-            door.verify(&credential(GROUP, &ended)).is_err() && door.verify(&credential(GROUP, &unlisted)).is_err()
+            admission.verify(&credential(GROUP, &ended)).is_err()
+                && admission.verify(&credential(GROUP, &unlisted)).is_err()
         );
-        door.know_members(Arc::new(members));
-        door.verify(&credential(GROUP, &ended)).unwrap();
-        door.verify(&credential(GROUP, &unlisted)).unwrap();
-        let other = door.verify(&credential(GROUP, &listed.issue_until("no member", 2020)));
+        admission.know_members(Arc::new(members));
+        admission.verify(&credential(GROUP, &ended)).unwrap();
+        admission.verify(&credential(GROUP, &unlisted)).unwrap();
+        let other = admission.verify(&credential(GROUP, &listed.issue_until("no member", 2020)));
         assert!(matches!(other, Err(AdmitError::Expired(_))));
     }
 }

@@ -25,14 +25,14 @@ use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
-use super::frontend_admission::{self, AdmitError, FrontendDoor};
+use super::frontend_admission::{self, AdmitError, FrontendAdmission};
 use super::frontends::Frontends;
 use super::levels::Levels;
 
 /// Whom one replica believes.
 pub struct NodeKeyring {
     vote_keys: Arc<VoteKeys>,
-    door: FrontendDoor,
+    admission: FrontendAdmission,
     frontends: Frontends,
     levels: Levels,
     changes: watch::Sender<u64>,
@@ -48,7 +48,7 @@ impl NodeKeyring {
         Self {
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(pinned).collect())),
             levels: Levels::new(group, pins),
-            door: FrontendDoor::new(group, authorities),
+            admission: FrontendAdmission::new(group, authorities),
             frontends: Frontends::default(),
             changes: watch::Sender::new(0),
         }
@@ -57,7 +57,7 @@ impl NodeKeyring {
     /// Admits the frontends of the group's members too, who are known by the TLS keys that this says.
     #[must_use]
     pub fn with_members(mut self, members: Arc<Directory>) -> Self {
-        self.door.know_members(members);
+        self.admission.know_members(members);
         self
     }
 
@@ -78,7 +78,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.door.verify(credential)?;
+        self.admission.verify(credential)?;
         let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
         Ok(self.noted(is_new))
     }
@@ -86,13 +86,13 @@ impl NodeKeyring {
     /// Is this the TLS key of a member of the group?
     #[must_use]
     pub fn is_member(&self, key: &Spki) -> bool {
-        self.door.is_member(key)
+        self.admission.is_member(key)
     }
 
     /// Would a frontend with this certificate be let in, though its owner is no member? Whether it has the key was found out before.
     #[must_use]
     pub fn admits(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.door.verify_certificate(certificate).is_ok()
+        self.admission.verify_certificate(certificate).is_ok()
     }
 
     /// Tells others of a frontend that another replica speaks of, if there is room for it.
@@ -100,7 +100,7 @@ impl NodeKeyring {
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
     pub fn learn(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_relayed(credential, || self.door.verify(credential))
+        self.enter_relayed(credential, || self.admission.verify(credential))
     }
 
     /// The same for a frontend that this node has told of before it was started again: its certificate was judged then.
@@ -129,7 +129,7 @@ impl NodeKeyring {
     /// Replaces the orderer organisations, after a change of the channel configuration. Frontends of organisations that
     /// are gone are not let in any more; what they have sealed is still believed.
     pub fn trust(&self, authorities: Vec<Msp>) {
-        self.door.trust(authorities);
+        self.admission.trust(authorities);
     }
 
     /// The credentials of the frontends that others are told of.

@@ -36,9 +36,9 @@ pub(super) async fn serve_clients(
 }
 
 /// Where frontends in other processes come in, and readers of blocks.
-pub(super) fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
+pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let classify = move |certificate: &CertificateDer<'static>| {
-        priority::standing(&registrar.hosting().session_hosts(), certificate)
+        priority::of_certificate(&registrar.hosting().session_hosts(), certificate)
     };
     classifying_acceptor(FRONTEND_PLACES, Arc::new(classify))
 }
@@ -47,16 +47,16 @@ pub(super) fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<A
 pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
     // What strangers do must not hide what those do whom the operator knows.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
-    while let Some(Accepted { socket, peer, certificates, standing }) = accepted.recv().await {
+    while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };
         let registrar = registrar.clone();
         let hosts = move |group| {
-            if standing != Priority::Stranger {
+            if priority != Priority::Stranger {
                 registrar.hosting().ask_for(group);
             }
             registrar.hosting().session_hosts()
         };
-        let pace = Arc::clone(if standing == Priority::Stranger { &of_strangers } else { &of_others });
+        let pace = Arc::clone(if priority == Priority::Stranger { &of_strangers } else { &of_others });
         tokio::spawn(async move {
             let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
             match Stage::SessionSocket.follow(session).await {

@@ -14,7 +14,7 @@ use crate::sessions::SessionHost;
 
 /// What the owner of this certificate is to these groups.
 #[must_use]
-pub(crate) fn standing(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
+pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
     let Ok(key) = Spki::of_certificate(certificate) else { return Priority::Stranger };
     if hosts.iter().any(|host| host.keyring.is_member(&key) || is_consenter(host, &key)) {
         Priority::Member

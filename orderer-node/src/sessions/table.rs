@@ -65,7 +65,7 @@ impl SessionTable {
     pub(super) fn remove(&self, frontend: FrontendId, answers: &mpsc::Sender<Bytes>) {
         let mut table = self.lock();
         let Some(sessions) = table.get_mut(&frontend) else { return };
-        sessions.retain(|_, standing| !standing.same_channel(answers));
+        sessions.retain(|_, open| !open.same_channel(answers));
         if sessions.is_empty() {
             table.remove(&frontend);
         }

@@ -42,8 +42,8 @@ impl Node {
         let (frontend, mut accepted) = acceptor(16);
         let config = tls::server_config(&identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let doors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
-        let listener = listener.start(Security::Tls(config), doors, ListenerLimits::default());
+        let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
+        let listener = listener.start(Security::Tls(config), acceptors, ListenerLimits::default());
         let (hosts, following) = ([Arc::clone(&host)], Arc::clone(&host));
         tokio::spawn(async move { following.follow_configurations().await });
         tokio::spawn(async move {

@@ -139,8 +139,8 @@ async fn a_certificate_that_nobody_pinned_is_refused_unheard() {
     let _ = fake.writer.write_frame(world.hello(1).encode()).await;
     let _ = fake.writer.flush().await;
     assert_eq!(fake.receive().await, None);
-    until(|| nodes[0].door.counters().strangers == 1).await;
-    assert_eq!(nodes[0].door.counters().accepted, 1, "the link of the other node");
+    until(|| nodes[0].mesh_acceptor.counters().strangers == 1).await;
+    assert_eq!(nodes[0].mesh_acceptor.counters().accepted, 1, "the link of the other node");
 }
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn another_certificate_and_address_hold_once_they_are_in_force_for_links_t
 
     let mut fake = world.dial_as(&old, 0).await;
     assert_eq!(fake.receive().await, None, "the old key is a stranger's");
-    until(|| nodes[0].door.counters().strangers == 1).await;
+    until(|| nodes[0].mesh_acceptor.counters().strangers == 1).await;
     drop(nodes.pop());
     let mut renewed = world.start(1).await;
     renewed.connected([0]).await;
@@ -237,7 +237,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
         bindings: 1,
         ..Default::default()
     };
-    assert_eq!(node.door.counters(), expected);
+    assert_eq!(node.mesh_acceptor.counters(), expected);
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn silent_connections_of_one_key_take_nobody_elses_place() {
     for _ in 0..limits::GREETINGS_PER_KEY_MAX + 3 {
         silent.push(world.dial_as(&world.members[1].identity, 0).await);
     }
-    until(|| node.door.counters().garbled == 3).await;
+    until(|| node.mesh_acceptor.counters().garbled == 3).await;
     let mut good = world.join_as(2, 0).await;
     assert!(matches!(good.receive().await, Some(MeshFrame::Hello(_))));
 }
@@ -466,7 +466,7 @@ async fn one_door_serves_the_meshes_of_several_groups() {
     let mut others = Vec::new();
     for (me, node) in nodes.iter().enumerate() {
         let (mesh, events) = Mesh::start(world.setup_in(OTHER, me as u16)).unwrap();
-        node.door.open(&mesh);
+        node.mesh_acceptor.open(&mesh);
         others.push((mesh, events));
     }
     while !others[0].0.counters()[0].connected {
@@ -481,7 +481,7 @@ async fn one_door_serves_the_meshes_of_several_groups() {
         }
     };
     assert_eq!(&there[..], b"there");
-    nodes[1].door.close(OTHER);
+    nodes[1].mesh_acceptor.close(OTHER);
     others[1].0.close();
     until(|| others[0].0.counters()[0].dials_failed >= 3).await;
     nodes[0].mesh.send(ReplicaId(1), b"still here");

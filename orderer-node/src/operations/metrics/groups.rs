@@ -5,7 +5,7 @@ use crate::operations::health::short;
 use crate::operations::status::{GroupReport, JournalReport, OrderingReport};
 
 pub(super) fn render(families: &mut Families, groups: &[GroupReport]) {
-    standing(families, groups);
+    replica_status(families, groups);
     waiting(families, groups);
     faults(families, groups);
     votes(families, groups);
@@ -13,7 +13,7 @@ pub(super) fn render(families: &mut Families, groups: &[GroupReport]) {
     journal(families, groups);
 }
 
-fn standing(families: &mut Families, groups: &[GroupReport]) {
+fn replica_status(families: &mut Families, groups: &[GroupReport]) {
     let each = |sample: &dyn Fn(&OrderingReport) -> Sample| by_group(groups, &|group| Some(sample(&group.ordering)));
     let some = |value: &dyn Fn(&OrderingReport) -> Option<f64>| {
         by_group(groups, &|group| value(&group.ordering).map(Sample::new))

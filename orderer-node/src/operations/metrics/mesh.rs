@@ -19,7 +19,7 @@ pub(super) fn render(families: &mut Families, report: &NodeReport) {
         [Sample::new(links().filter(|peer| peer.heard).count())],
     );
     by_peer(families, report);
-    doors(families, report);
+    acceptors(families, report);
 }
 
 fn by_peer(families: &mut Families, report: &NodeReport) {
@@ -85,16 +85,16 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
     families.counter("ordering_mesh_rejects", "What was not accepted from the node, by reason.", rejected);
 }
 
-fn doors(families: &mut Families, report: &NodeReport) {
-    let door = &report.mesh_door;
+fn acceptors(families: &mut Families, report: &NodeReport) {
+    let acceptor = &report.mesh_door;
     let refused = [
-        ("stranger", door.strangers),
-        ("garbled", door.garbled),
-        ("version", door.versions),
-        ("group", door.groups),
-        ("pin", door.pins),
-        ("binding", door.bindings),
-        ("banned", door.banned),
+        ("stranger", acceptor.strangers),
+        ("garbled", acceptor.garbled),
+        ("version", acceptor.versions),
+        ("group", acceptor.groups),
+        ("pin", acceptor.pins),
+        ("binding", acceptor.bindings),
+        ("banned", acceptor.banned),
     ];
     families.counter(
         "ordering_mesh_refused",

@@ -112,7 +112,7 @@ impl OrderingReport {
     pub(crate) fn of(status: &HostedGroup, channels: &Channels) -> Self {
         let (group, me) = (&status.group, status.me);
         let view = &group.sessions.view;
-        let standing = *group.replica.status.borrow();
+        let replica_status = *group.replica.status.borrow();
         let misbehaviour = group.replica.misbehaviour.read().into_iter();
         let links = status.mesh.counters();
         let joined = group.sessions.channels.list();
@@ -126,21 +126,21 @@ impl OrderingReport {
             replica: me.0,
             replicas: view.n(),
             has_quorum: status.has_quorum(),
-            regency: standing.regency.0,
-            is_synced: standing.is_synced,
-            regency_change: standing.changed.map(RegencyChangeReport::of),
-            regency_changes: standing.changes.iter().map(|(reason, count)| (reason.to_owned(), count)).collect(),
-            is_silent: standing.is_silent,
-            is_transferring: standing.is_transferring,
-            leader: standing.leader.0,
-            delivered: standing.delivered.0,
-            progress_age_ms: standing.progressed.map(age_ms),
+            regency: replica_status.regency.0,
+            is_synced: replica_status.is_synced,
+            regency_change: replica_status.changed.map(RegencyChangeReport::of),
+            regency_changes: replica_status.changes.iter().map(|(reason, count)| (reason.to_owned(), count)).collect(),
+            is_silent: replica_status.is_silent,
+            is_transferring: replica_status.is_transferring,
+            leader: replica_status.leader.0,
+            delivered: replica_status.delivered.0,
+            progress_age_ms: replica_status.progressed.map(age_ms),
             checkpoint: group.replica.checkpoints.instances().last().map(|instance| instance.0),
             stable_checkpoint: group.replica.checkpoints.stable_instance().map(|instance| instance.0),
-            highest_claimed: standing.highest_claimed.0,
-            pending_requests: standing.pending_requests,
-            pending_bytes: standing.pending_bytes,
-            pending_age_ms: standing.pending_since.map(age_ms),
+            highest_claimed: replica_status.highest_claimed.0,
+            pending_requests: replica_status.pending_requests,
+            pending_bytes: replica_status.pending_bytes,
+            pending_age_ms: replica_status.pending_since.map(age_ms),
             sessions: group.sessions.table.count(),
             requests_refused: group.sessions.table.refused(),
             misbehaviour: misbehaviour

@@ -44,7 +44,7 @@ pub(crate) struct Node {
     pub(crate) events: mpsc::Receiver<MeshEvent>,
     pub(crate) keyring: Arc<VoteKeys>,
     pub(crate) announcements: Arc<dyn Announcements>,
-    pub(crate) door: MeshAcceptor,
+    pub(crate) mesh_acceptor: MeshAcceptor,
     _running: AbortOnDropHandle<()>,
     _listener: ListenerHandle,
 }
@@ -156,17 +156,17 @@ impl World {
     }
 
     pub(crate) async fn start_with(&self, setup: MeshSetup) -> Node {
-        let (mesh_door, accepted) = acceptor(100);
-        let doors = Acceptors { mesh: Some(mesh_door), ..Acceptors::default() };
+        let (of_mesh, accepted) = acceptor(100);
+        let acceptors = Acceptors { mesh: Some(of_mesh), ..Acceptors::default() };
         let tls = tls::server_config(&setup.identity, &[ALPN_MESH], ClientAuth::Requested).unwrap();
         let listener = self.bind(setup.me.0).await;
-        let listener = listener.start(Security::Tls(tls), doors, ListenerLimits::default());
+        let listener = listener.start(Security::Tls(tls), acceptors, ListenerLimits::default());
         let (keyring, announcements) = (Arc::clone(&setup.keyring), Arc::clone(&setup.announcements));
         let (mesh, events) = Mesh::start(setup).unwrap();
-        let door = MeshAcceptor::new();
-        door.open(&mesh);
-        let running = AbortOnDropHandle::new(tokio::spawn(door.clone().run(accepted)));
-        Node { mesh, events, keyring, announcements, door, _running: running, _listener: listener }
+        let mesh_acceptor = MeshAcceptor::new();
+        mesh_acceptor.open(&mesh);
+        let running = AbortOnDropHandle::new(tokio::spawn(mesh_acceptor.clone().run(accepted)));
+        Node { mesh, events, keyring, announcements, mesh_acceptor, _running: running, _listener: listener }
     }
 
     async fn bind(&self, member: u16) -> Listener {

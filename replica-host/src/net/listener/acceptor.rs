@@ -7,7 +7,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
 use super::Socket;
-use super::places::{Entrance, Owner, PlaceLimits, Places, Priority, Visitor};
+use super::places::{Entrance, Owner, Peer, PlaceLimits, Places, Priority};
 use crate::tls::Spki;
 
 /// A connection that came through a door.
@@ -50,17 +50,17 @@ pub struct Acceptors {
 /// be taken, so whoever takes them is never what limits the listener. Connections are counted by address.
 #[must_use]
 pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    door_with(PlaceLimits::of(connections_max), None)
+    acceptor_with(PlaceLimits::of(connections_max), None)
 }
 
 /// Makes a door that asks `classify` about the certificate of each visitor before it gives it a place. Connections of those it knows are
 /// counted by key.
 #[must_use]
 pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    door_with(limits, Some(classify))
+    acceptor_with(limits, Some(classify))
 }
 
-fn door_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
+fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let (sender, receiver) = mpsc::channel(limits.connections_max.max(1));
     (Acceptor { sender, places: Places::new(limits), classify }, receiver)
 }
@@ -68,7 +68,7 @@ fn door_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor, mp
 impl Acceptor {
     /// A place among the open connections, and what the visitor is.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
-        let (standing, owner) = match (&self.classify, certificates.first()) {
+        let (priority, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
             (Some(_), None) => (Priority::Stranger, None),
             (Some(classify), Some(certificate)) => match classify(certificate) {
@@ -77,7 +77,7 @@ impl Acceptor {
             },
         };
         let owner = owner.map_or_else(|| Owner::of_address(peer.ip()), Owner::Key);
-        (self.places.enter(Visitor { standing, owner }), standing)
+        (self.places.enter(Peer { priority, owner }), priority)
     }
 
     /// Passes a connection on. It holds a place and there are as many slots as places, so only a taker that has gone away, or has taken

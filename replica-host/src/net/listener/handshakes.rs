@@ -95,8 +95,8 @@ async fn receive(stream: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
 fn pass_plain(stream: TcpStream, peer: SocketAddr, shared: &Shared) {
     let Some(acceptor) = &shared.acceptors.grpc else { return reject_unserved(peer, shared) };
     let certificates = Vec::new();
-    let Some((place, standing)) = enter(acceptor, peer, &certificates, shared) else { return };
-    pass(acceptor, Accepted { socket: Socket::plain(stream, place), peer, certificates, standing }, shared);
+    let Some((place, priority)) = enter(acceptor, peer, &certificates, shared) else { return };
+    pass(acceptor, Accepted { socket: Socket::plain(stream, place), peer, certificates, standing: priority }, shared);
 }
 
 fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
@@ -114,8 +114,8 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
         return;
     }
     let certificates: Vec<_> = certificates.iter().map(|certificate| certificate.clone().into_owned()).collect();
-    let Some((place, standing)) = enter(acceptor, peer, &certificates, shared) else { return };
-    pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing }, shared);
+    let Some((place, priority)) = enter(acceptor, peer, &certificates, shared) else { return };
+    pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing: priority }, shared);
 }
 
 /// A place behind the door, and what the door takes the visitor for.
@@ -125,12 +125,12 @@ fn enter(
     certificates: &[CertificateDer<'static>],
     shared: &Shared,
 ) -> Option<(Place, Priority)> {
-    let (entrance, standing) = acceptor.enter(peer, certificates);
+    let (entrance, priority) = acceptor.enter(peer, certificates);
     match entrance {
-        Entrance::Free(place) => Some((place, standing)),
+        Entrance::Free(place) => Some((place, priority)),
         Entrance::InPlaceOfAnother(place) => {
             count(&shared.tally.connections_displaced);
-            Some((place, standing))
+            Some((place, priority))
         }
         Entrance::Full => {
             reject_overload(peer, shared);

@@ -16,7 +16,7 @@ use futures::task::AtomicWaker;
 
 use crate::tls::Spki;
 
-/// What a visitor is to this node, by the key that it has proved to own.
+/// What a peer is to this node, by the key that it has proved to own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
     /// Nobody it knows.
@@ -27,10 +27,10 @@ pub enum Priority {
     Member,
 }
 
-/// A visitor, as far as its connections are counted together.
+/// A peer, as far as its connections are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Visitor {
-    pub(super) standing: Priority,
+pub(super) struct Peer {
+    pub(super) priority: Priority,
     pub(super) owner: Owner,
 }
 
@@ -75,14 +75,14 @@ impl PlaceLimits {
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
-    taken: Mutex<BTreeMap<Visitor, Vec<Arc<Presence>>>>,
+    taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
 }
 
 /// A place; it is free again when this is dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
-    visitor: Visitor,
+    peer: Peer,
     pub(super) presence: Arc<Presence>,
 }
 
@@ -114,9 +114,9 @@ impl Places {
     }
 
     /// A place for a newcomer, if need be that of another.
-    pub(super) fn enter(self: &Arc<Self>, visitor: Visitor) -> Entrance {
+    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Entrance {
         let mut taken = self.lock();
-        let leaver = match self.who_leaves(&taken, &visitor) {
+        let leaver = match self.who_leaves(&taken, &peer) {
             Leaver::Nobody => None,
             Leaver::Of(owner) => Some(owner),
             Leaver::NobodyCan => return Entrance::Full,
@@ -127,53 +127,53 @@ impl Places {
         }
         let presence = Arc::new(Presence::default());
         presence.touch();
-        taken.entry(visitor.clone()).or_default().push(Arc::clone(&presence));
-        let place = Place { places: Arc::clone(self), visitor, presence };
+        taken.entry(peer.clone()).or_default().push(Arc::clone(&presence));
+        let place = Place { places: Arc::clone(self), peer, presence };
         if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
     }
 
-    fn who_leaves(&self, taken: &BTreeMap<Visitor, Vec<Arc<Presence>>>, visitor: &Visitor) -> Leaver {
-        let own = taken.get(visitor).map_or(0, Vec::len);
-        let own_max = match visitor.standing {
+    fn who_leaves(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Leaver {
+        let own = taken.get(peer).map_or(0, Vec::len);
+        let own_max = match peer.priority {
             Priority::Stranger => self.limits.strangers_max,
             Priority::Client => self.limits.per_client_max,
             Priority::Member => self.limits.per_member_max,
         };
         if own > 0 && own >= own_max {
-            return Leaver::Of(visitor.clone());
+            return Leaver::Of(peer.clone());
         }
-        let strangers = taken.iter().filter(|(other, _)| other.standing == Priority::Stranger);
+        let strangers = taken.iter().filter(|(other, _)| other.priority == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
         let lacks_room = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
-        let is_one_too_many = visitor.standing == Priority::Stranger && strangers >= self.limits.strangers_max;
+        let is_one_too_many = peer.priority == Priority::Stranger && strangers >= self.limits.strangers_max;
         if !lacks_room && !is_one_too_many {
             return Leaver::Nobody;
         }
-        let Some(lowest) = taken.keys().next().map(|other| other.standing) else { return Leaver::NobodyCan };
+        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };
         // Members may lie, too: beyond the places that they need they are clients like others.
-        if lowest.min(visitor.standing) > Priority::Stranger
+        if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
-            && busiest.standing == Priority::Member
+            && busiest.priority == Priority::Member
             && places.len() > PREFERRED_PLACES_MAX
         {
-            return Leaver::Of(if places.len() >= own + 2 { busiest } else { visitor }.clone());
+            return Leaver::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
         }
-        if lowest > visitor.standing {
+        if lowest > peer.priority {
             return Leaver::NobodyCan;
         }
-        let of_lowest = || taken.iter().filter(|(other, _)| other.standing == lowest);
+        let of_lowest = || taken.iter().filter(|(other, _)| other.priority == lowest);
         let Some((busiest, most)) = of_lowest().map(|(other, places)| (other, places.len())).max_by_key(|it| it.1)
         else {
             return Leaver::NobodyCan;
         };
         // One more or less must not be a reason to take places from each other for ever.
-        if lowest < visitor.standing || most >= own + 2 {
+        if lowest < peer.priority || most >= own + 2 {
             return Leaver::Of(busiest.clone());
         }
         let now = now_ms();
         let idlest =
             |places: &[Arc<Presence>]| places.iter().map(|presence| presence.idle(now)).max().unwrap_or_default();
-        let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == visitor);
+        let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == peer);
         let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
         match idlest {
             Some((other, idle)) if idle >= self.limits.idle_after => Leaver::Of(other.clone()),
@@ -181,7 +181,7 @@ impl Places {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Visitor, Vec<Arc<Presence>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Peer, Vec<Arc<Presence>>>> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -189,11 +189,11 @@ impl Places {
 /// Who has to give up a place.
 enum Leaver {
     Nobody,
-    Of(Visitor),
+    Of(Peer),
     NobodyCan,
 }
 
-fn dismiss_idlest(taken: &mut BTreeMap<Visitor, Vec<Arc<Presence>>>, owner: &Visitor) {
+fn dismiss_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
     let Some(places) = taken.get_mut(owner) else { return };
     let now = now_ms();
     let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
@@ -208,10 +208,10 @@ fn dismiss_idlest(taken: &mut BTreeMap<Visitor, Vec<Arc<Presence>>>, owner: &Vis
 impl Drop for Place {
     fn drop(&mut self) {
         let mut taken = self.places.lock();
-        let Some(places) = taken.get_mut(&self.visitor) else { return };
+        let Some(places) = taken.get_mut(&self.peer) else { return };
         places.retain(|presence| !Arc::ptr_eq(presence, &self.presence));
         if places.is_empty() {
-            taken.remove(&self.visitor);
+            taken.remove(&self.peer);
         }
     }
 }
@@ -263,7 +263,7 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Places of one visitor for which its standing counts: a session and some readers for each of several groups.
+/// Places of one peer for which its standing counts: a session and some readers for each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
 /// Twice as long as a frontend is ever silent.
@@ -274,17 +274,17 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 mod tests {
     use super::*;
 
-    fn visitor(standing: Priority, number: u8) -> Visitor {
+    fn peer(priority: Priority, number: u8) -> Peer {
         let key = Spki::from_der(vec![number].into());
-        Visitor { standing, owner: Owner::Key(key) }
+        Peer { priority, owner: Owner::Key(key) }
     }
 
     fn limits(idle_after: Duration) -> PlaceLimits {
         PlaceLimits { connections_max: 4, strangers_max: 2, per_client_max: 3, per_member_max: 3, idle_after }
     }
 
-    fn enter(places: &Arc<Places>, standing: Priority, number: u8) -> Option<Place> {
-        match places.enter(visitor(standing, number)) {
+    fn enter(places: &Arc<Places>, priority: Priority, number: u8) -> Option<Place> {
+        match places.enter(peer(priority, number)) {
             Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
             Entrance::Full => None,
         }
@@ -305,7 +305,7 @@ mod tests {
         let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert!(matches!(places.enter(visitor(Priority::Stranger, 0)), Entrance::Free(_)));
+        assert!(matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_)));
     }
 
     #[test]

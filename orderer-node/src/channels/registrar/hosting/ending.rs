@@ -65,7 +65,7 @@ impl Hosting {
     /// instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
         let Some(Running { hosted, origin, left_overs }) = self.groups().remove(&group) else { return };
-        let (origin, standing) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
+        let (origin, replica_status) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
         self.ended().insert(group, on_call);
@@ -82,7 +82,7 @@ impl Hosting {
             Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
         }
         // Something may have come at the last moment.
-        let last = *standing.borrow();
+        let last = *replica_status.borrow();
         if last.pending_requests > 0 || last.delivered > settled {
             self.start_again(group).await;
         }
