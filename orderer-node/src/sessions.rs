@@ -58,7 +58,7 @@ pub struct SessionHost {
     /// The group.
     pub(crate) view: View,
     /// What that is, as frontends are told.
-    pub(crate) terms: HandshakeParameters,
+    pub(crate) parameters: HandshakeParameters,
     /// Its members, by the keys that never change.
     pub(crate) group: Arc<OrderingGroup>,
     /// By which TLS keys they are known now.
@@ -147,7 +147,7 @@ where
         _ => return Err(SessionEnd::NoHello),
     };
     let hosts = hosts(hello.group);
-    let of_members = || hosts.iter().find(|host| host.terms.members == hello.terms.members);
+    let of_members = || hosts.iter().find(|host| host.parameters.members == hello.terms.members);
     let named = hosts.iter().find(|host| host.view.group() == hello.group).or_else(of_members).or(hosts.first());
     let Some(host) = named.cloned() else { return Err(SessionEnd::NoHello) };
     drop(hosts);

@@ -140,7 +140,7 @@ impl Mesh {
         let stop = CancellationToken::new();
         let shared = Arc::new(Shared {
             group: setup.group,
-            terms: setup.terms,
+            parameters: setup.terms,
             me: setup.me,
             identity: setup.identity,
             binding: setup.binding,
@@ -251,7 +251,7 @@ impl MeshHandle {
 #[derive(Debug)]
 struct Shared {
     group: GroupId,
-    terms: HandshakeParameters,
+    parameters: HandshakeParameters,
     me: ReplicaId,
     identity: TlsIdentity,
     binding: VoteBinding,

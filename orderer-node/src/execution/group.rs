@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use super::application::{Application, ApplicationCounts};
 use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
-use super::opening_votes::OpeningAsks;
+use super::opening_votes::OpeningVotes;
 use super::resubmission::Resubmissions;
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
 use super::validator::BodyValidator;
@@ -141,14 +141,14 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         check_ledgers(&application, &view)?;
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
-        Ok(OrderingService { application, me, mesh, keyring, openings: OpeningAsks::new(), counts })
+        Ok(OrderingService { application, me, mesh, keyring, opening_votes: OpeningVotes::new(), counts })
     };
     let replica = replica::start(replica_setup, make).await?;
 
     let sessions = Arc::new(SessionHost {
         me,
         view,
-        terms: group.terms(),
+        parameters: group.terms(),
         group,
         members: setup.members,
         configured: watch::Sender::new(0),

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::application::{Application, ApplicationCounts};
 use super::joined::JoinedChannel;
-use super::opening_votes::OpeningAsks;
+use super::opening_votes::OpeningVotes;
 use crate::fault::Fault;
 use crate::keys::NodeKeyring;
 
@@ -24,7 +24,7 @@ pub(super) struct OrderingService {
     pub me: ReplicaId,
     pub mesh: MeshHandle,
     pub keyring: Arc<NodeKeyring>,
-    pub openings: OpeningAsks,
+    pub opening_votes: OpeningVotes,
     pub counts: watch::Sender<ApplicationCounts>,
 }
 
@@ -109,18 +109,18 @@ impl replica_host::Application for OrderingService {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.application.next_timer().into_iter().chain([self.openings.due()]).min()
+        self.application.next_timer().into_iter().chain([self.opening_votes.due()]).min()
     }
 
     fn on_timer(&mut self) -> Vec<Bytes> {
         let expired = self.application.take_expired().into_iter();
         let cuts = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number });
-        let openings = self.openings.take_due(|| {
+        let opening_votes = self.opening_votes.take_due(|| {
             // A member that is away may be going back to an earlier release.
             let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
             raise.into_iter().chain(self.application.to_open()).collect()
         });
-        cuts.chain(openings).map(|command| command::encode(&[command])).collect()
+        cuts.chain(opening_votes).map(|command| command::encode(&[command])).collect()
     }
 
     fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {
@@ -128,7 +128,7 @@ impl replica_host::Application for OrderingService {
         match control {
             Control::Join { id, channel, done } => {
                 let _ = done.send(self.application.join(&id, &channel));
-                self.openings.look_now();
+                self.opening_votes.check_now();
             }
             Control::Leave { id, done } => {
                 self.application.leave(&id);

@@ -10,24 +10,24 @@ use tokio::time::Instant;
 
 /// What was asked for, and when to look again.
 #[derive(Debug)]
-pub(super) struct OpeningAsks {
+pub(super) struct OpeningVotes {
     asked: Vec<Command>,
     due: Instant,
     repeat_at: Instant,
     pause: Duration,
 }
 
-impl OpeningAsks {
+impl OpeningVotes {
     pub(super) fn new() -> Self {
         let now = Instant::now();
-        Self { asked: Vec::new(), due: now, repeat_at: now, pause: LOOKED_AFTER }
+        Self { asked: Vec::new(), due: now, repeat_at: now, pause: CHECK_INTERVAL }
     }
 
     pub(super) const fn due(&self) -> Instant {
         self.due
     }
 
-    pub(super) fn look_now(&mut self) {
+    pub(super) fn check_now(&mut self) {
         self.due = Instant::now();
     }
 
@@ -37,10 +37,10 @@ impl OpeningAsks {
         if now < self.due {
             return Vec::new();
         }
-        self.due = now + LOOKED_AFTER;
+        self.due = now + CHECK_INTERVAL;
         let wanted = wanted();
         if wanted != self.asked {
-            self.pause = LOOKED_AFTER;
+            self.pause = CHECK_INTERVAL;
         } else if now < self.repeat_at {
             return Vec::new();
         }
@@ -51,7 +51,7 @@ impl OpeningAsks {
     }
 }
 
-const LOOKED_AFTER: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const REPEATED_AFTER_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
@@ -67,9 +67,9 @@ mod tests {
 
     #[test]
     fn what_is_new_is_asked_for_at_once_and_repeats_become_rare() {
-        let mut asks = OpeningAsks::new();
+        let mut asks = OpeningVotes::new();
         let mut look = |wanted: &[Command], repeats: bool| {
-            asks.look_now();
+            asks.check_now();
             if repeats {
                 asks.repeat_at = Instant::now();
             }
@@ -84,7 +84,7 @@ mod tests {
         }
         assert_eq!(look(&[open("b")], true), (1, 300));
         assert_eq!(look(&[], false), (0, 6));
-        asks.due = Instant::now() + LOOKED_AFTER;
+        asks.due = Instant::now() + CHECK_INTERVAL;
         assert!(asks.take_due(|| unreachable!("not due")).is_empty());
     }
 }

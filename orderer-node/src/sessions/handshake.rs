@@ -18,7 +18,7 @@ impl SessionHost {
             return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
         }
         if hello.group != self.view.group() {
-            let difference = self.terms.difference(&hello.terms, "frontend");
+            let difference = self.parameters.difference(&hello.terms, "frontend");
             let why = difference.map_or_else(String::new, |difference| format!(": {difference}"));
             return Err(format!("this node serves ordering group {}, not {}{why}", self.view.group(), hello.group));
         }

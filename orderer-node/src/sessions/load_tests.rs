@@ -48,7 +48,7 @@ impl Session {
             group: host.view.group(),
             credential: Credential::issue(host.view.group(), key.id(), identity).unwrap(),
             bodies: Bodies::SharedLedger,
-            terms: host.terms.clone().into(),
+            terms: host.parameters.clone().into(),
         };
         session.writer.write_all(&ToNode::Hello(hello).encode()).await.unwrap();
         assert!(matches!(session.heard().await, Some(ToFrontend::Welcome(_))));

@@ -70,7 +70,7 @@ impl Node {
     async fn greet(&self, caller: &TlsIdentity) -> Connection {
         let group = self.host.view.group();
         let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
-        let terms = Box::new(self.host.terms.clone());
+        let terms = Box::new(self.host.parameters.clone());
         self.dial(caller, ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms }))
             .await
     }

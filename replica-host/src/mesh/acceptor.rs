@@ -193,7 +193,7 @@ impl Inner {
 
     /// Why there is no mesh of the group that a Hello names.
     fn not_served(&self, hello: &Hello) -> GreetingReject {
-        let differs = |mesh: &Arc<Shared>| mesh.terms.difference(&hello.terms, "node");
+        let differs = |mesh: &Arc<Shared>| mesh.parameters.difference(&hello.terms, "node");
         match self.meshes().values().find_map(differs) {
             Some(difference) => GreetingReject::Settings(hello.group, difference),
             None => GreetingReject::Group(hello.group),

@@ -129,7 +129,7 @@ impl Notices {
 
 /// Our Hello, the same in both directions.
 pub(super) fn hello(shared: &Shared) -> Bytes {
-    let (binding, terms) = (shared.binding.clone(), shared.terms.clone());
+    let (binding, terms) = (shared.binding.clone(), shared.parameters.clone());
     MeshFrame::Hello(Hello { group: shared.group, replica: shared.me, binding, terms }).encode()
 }
 

@@ -41,9 +41,9 @@ impl HandshakeParameters {
         if left == 0 {
             return Ok(Self::plain(group));
         }
-        let terms = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
+        let parameters = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
         // One frame has one encoding.
-        if terms.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(terms) }
+        if parameters.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(parameters) }
     }
 
     /// How these, of whoever was dialled, differ from those of who dialled and means the same members; nothing if they mean
@@ -64,19 +64,19 @@ impl HandshakeParameters {
 mod tests {
     use super::*;
 
-    fn terms(settings: &str) -> HandshakeParameters {
+    fn parameters(settings: &str) -> HandshakeParameters {
         HandshakeParameters { members: GroupId([1; 32]), settings: toml::from_str(settings).unwrap() }
     }
 
-    fn encoded(terms: &HandshakeParameters) -> Reader {
+    fn encoded(parameters: &HandshakeParameters) -> Reader {
         let mut writer = Writer::default();
-        terms.encode(&mut writer);
+        parameters.encode(&mut writer);
         Reader::new(writer.finish())
     }
 
     #[test]
     fn terms_survive_their_bytes_and_plain_ones_have_none() {
-        let (plain, wide) = (terms("window = 1"), terms("window = 4"));
+        let (plain, wide) = (parameters("window = 1"), parameters("window = 4"));
         assert_eq!(encoded(&plain).left(), 0);
         assert_eq!(HandshakeParameters::decode(&mut encoded(&plain), plain.members), Ok(plain.clone()));
         let mut reader = encoded(&wide);
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn what_differs_is_said_of_the_same_members_only() {
-        let (node, frontend) = (terms("window = 4"), terms("window = 1"));
+        let (node, frontend) = (parameters("window = 4"), parameters("window = 1"));
         let why = "the members of the group are the same, and their settings of ordering differ: `window` is 4 at the node that \
                    was dialled and 1 at the frontend that dials";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));

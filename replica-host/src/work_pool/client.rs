@@ -184,11 +184,11 @@ impl Drop for Seat {
 /// Reads a frame unless it stands still: a connection that was lost without our notice must not keep a turn for ever.
 pub(super) async fn read_while_it_goes_on<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
-    patience: Duration,
+    stall_timeout: Duration,
 ) -> Result<Option<Frame>, FrameError> {
     loop {
         let before = reader.arrived_bytes();
-        if let Ok(read) = timeout(patience, reader.read_frame()).await {
+        if let Ok(read) = timeout(stall_timeout, reader.read_frame()).await {
             return read;
         }
         if reader.arrived_bytes() < before + FRAME_STEP_BYTES {

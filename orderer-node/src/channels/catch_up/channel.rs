@@ -31,7 +31,7 @@ pub(super) struct ChannelCatchUp {
     ledger: Arc<Ledger>,
     store: Arc<BlockStore>,
     choice: SourceChoice,
-    patience: Duration,
+    answer_timeout: Duration,
     /// Size of recent blocks.
     usual_block_bytes: usize,
     /// The source that is being asked.
@@ -65,7 +65,7 @@ impl ChannelCatchUp {
             ledger,
             store: Arc::new(store),
             choice: SourceChoice::new(shared.sources.len()),
-            patience: shared.limits.patience_min,
+            answer_timeout: shared.limits.patience_min,
             usual_block_bytes: FIRST_BLOCK_BYTES,
             source: 0,
             reading: None,
@@ -140,7 +140,7 @@ impl ChannelCatchUp {
     async fn ask_links(&mut self, section: &mut Section) -> Result<(), Failure> {
         let Some((last, count)) = section.wanted() else { return Ok(()) };
         self.choose_source().await;
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.answer_timeout;
         self.ask(&Ask::Links { channel: self.channel.clone(), last, count: count.min(LINKS_MAX as u64) as u16 })
             .await?;
         let Told::Links(links) = self.next(until).await? else { return Err(out_of_place()) };
@@ -166,7 +166,7 @@ impl ChannelCatchUp {
             };
             reading.ask(ask).await
         };
-        match timeout(self.patience, asking).await {
+        match timeout(self.answer_timeout, asking).await {
             Ok(asked) => asked.map_err(Failure::Away),
             Err(_) => Err(Failure::Silent),
         }
@@ -212,12 +212,12 @@ impl ChannelCatchUp {
                 limits.silent_avoided
             }
             Failure::Silent => {
-                self.complain(Misbehaviour::SilentBody, &format!("nothing came for {:?}", self.patience));
-                self.patience = (self.patience * 2).min(limits.patience_max);
+                self.complain(Misbehaviour::SilentBody, &format!("nothing came for {:?}", self.answer_timeout));
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
                 limits.silent_avoided
             }
             Failure::Slow => {
-                self.patience = (self.patience * 2).min(limits.patience_max);
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
                 limits.silent_avoided
             }
         };

@@ -78,9 +78,9 @@ impl Flow {
     }
 
     /// The source was asked for these blocks, and may take so long over the answer once it comes to it.
-    pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, patience: Duration) {
+    pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, answer_timeout: Duration) {
         if self.asks.is_empty() {
-            (self.began, self.until) = (now, now + patience);
+            (self.began, self.until) = (now, now + answer_timeout);
         }
         self.unasked = blocks.end;
         self.asks.push_back(blocks);
@@ -129,7 +129,7 @@ impl Flow {
     }
 
     /// The answer is said to end before this block. `None` if that is not where it is.
-    pub(super) fn on_end(&mut self, end: u64, now: Instant, patience: Duration) -> Option<Answered> {
+    pub(super) fn on_end(&mut self, end: u64, now: Instant, answer_timeout: Duration) -> Option<Answered> {
         let blocks = self.asks.pop_front().filter(|_| end == self.coming)?;
         let is_short = self.coming < blocks.end;
         let answered = Answered {
@@ -141,7 +141,7 @@ impl Flow {
             self.asks.clear();
             self.unasked = self.coming;
         }
-        (self.began, self.until) = (now, now + patience);
+        (self.began, self.until) = (now, now + answer_timeout);
         Some(answered)
     }
 

@@ -69,18 +69,18 @@ impl BlockCatchUp {
         ledger: &Arc<Ledger>,
         configs: &mut Vec<ChannelConfig>,
     ) -> Result<(), NoAnswer> {
-        let patience = self.shared.limits.patience_min;
+        let answer_timeout = self.shared.limits.patience_min;
         let beginning = async {
             let io = source.dial().await.map_err(ReadingError::from)?;
             Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
-        let mut reading = timeout(patience, beginning).await.map_err(|_| NoAnswer::Late)??;
+        let mut reading = timeout(answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
         let mut chain = off_task(ledger, |ledger| VerifiedChain::below(ledger, ledger.height())).await?;
         loop {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                let told = timeout(patience, reading.next()).await.map_err(|_| NoAnswer::Late)??;
+                let told = timeout(answer_timeout, reading.next()).await.map_err(|_| NoAnswer::Late)??;
                 match told {
                     Told::Block(given) if given.number == chain.next() => {
                         let block =

@@ -156,8 +156,8 @@ impl Follower {
         let asker = asker(&self.join.config, &self.keys, self.tls.as_ref());
         let mut blocks = DeliverClient::open(&connection, &asker, Seek::from(position.next())).await?;
         while !self.is_consenter(position) {
-            let patience = if position.next() <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
-            let block = timeout(patience, blocks.next()).await.map_err(|_| PullEnd::Silent(patience))??;
+            let answer_timeout = if position.next() <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
+            let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
             self.take(block.ok_or(PullEnd::Ended)?, position).await?;
         }
         Ok(())

@@ -120,7 +120,7 @@ impl OrderingReport {
         let ordered: Vec<String> = ordered.map(|(id, _)| id.to_string()).collect();
         Self {
             group: hex::encode(view.group().0),
-            settings: group.sessions.terms.settings.clone(),
+            settings: group.sessions.parameters.settings.clone(),
             members: members(status, ordered.first().map_or("", String::as_str), channels, &links),
             channels: ordered,
             replica: me.0,

@@ -54,11 +54,11 @@ impl ChannelCatchUp {
     async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
         let (source, group) = (&self.shared.sources[source], self.shared.group.id());
         let beginning = async { Reading::begin(source.dial().await?, group).await };
-        let mut reading = timeout(self.patience, beginning).await.ok()?.ok()?;
+        let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
         while !blocks.is_empty() {
             let (from, count) = (blocks.start, (blocks.end - blocks.start).min(BLOCKS_MAX as u64) as u16);
             let (ask, until) =
-                (Ask::Blocks { channel: self.channel.clone(), from, count }, Instant::now() + self.patience);
+                (Ask::Blocks { channel: self.channel.clone(), from, count }, Instant::now() + self.answer_timeout);
             timeout_at(until, reading.ask(&ask)).await.ok()?.ok()?;
             while let Told::Block(given) = timeout_at(until, reading.next()).await.ok()?.ok()? {
                 if given.number != blocks.start || blocks.is_empty() {
@@ -117,7 +117,7 @@ impl ChannelCatchUp {
             }
             let count = (blocks.end - blocks.start) as u16;
             self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
-            flow.on_asked(blocks, Instant::now(), self.patience);
+            flow.on_asked(blocks, Instant::now(), self.answer_timeout);
         }
         Ok(())
     }
@@ -146,12 +146,12 @@ impl ChannelCatchUp {
     }
 
     fn on_end(&mut self, flow: &mut Flow, end: u64) -> Result<(), Failure> {
-        let answered = flow.on_end(end, Instant::now(), self.patience).ok_or_else(out_of_place)?;
+        let answered = flow.on_end(end, Instant::now(), self.answer_timeout).ok_or_else(out_of_place)?;
         if answered.blocks == 0 {
             return Err(Failure::Lacks);
         }
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
-        self.patience = (self.patience / 2).max(self.shared.limits.patience_min);
+        self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.patience_min);
         if answered.is_cut_short {
             // The answers to the asks behind it would be for nothing.
             self.hang_up();
