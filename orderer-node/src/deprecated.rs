@@ -28,6 +28,8 @@ frontend_shim::moved! {
     left_over => crate::execution::resubmission {
         pub use crate::execution::resubmission::Resubmissions as LeftOvers;
         pub use crate::execution::resubmission::ResubmissionQueue as LeftOverQueue;
+        pub use crate::execution::resubmission::Spool as Kept;
+        pub use crate::execution::resubmission::resubmissions as left_overs;
     },
     listener => replica_host::net::listener {
         pub use replica_host::net::listener::Priority as Standing;

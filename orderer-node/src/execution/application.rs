@@ -36,7 +36,7 @@ pub struct Application {
     timers: CutTimers,
     clock: Clock,
     in_force: InForce,
-    left_overs: Resubmissions,
+    resubmissions: Resubmissions,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
     /// The last hand-over that was delivered and that the replica was not told of yet.
@@ -78,7 +78,7 @@ impl Application {
         catch_up: BlockCatchUp,
         clock: Clock,
         in_force: InForce,
-        left_overs: Resubmissions,
+        resubmissions: Resubmissions,
     ) -> Result<Self, Fault> {
         let (timers, counts, outputs) = (CutTimers::default(), ApplicationCounts::default(), Vec::new());
         let mut application = Self {
@@ -91,7 +91,7 @@ impl Application {
             timers,
             clock,
             in_force,
-            left_overs,
+            resubmissions,
             counts,
             outputs,
             hand_over: None,
@@ -216,9 +216,9 @@ impl Application {
                     self.on_configured(&channel, config);
                 }
                 Output::Moved { channel, tip } => self.on_moved(&channel, tip_of(tip)),
-                Output::LeftOver { .. } if decision.instance <= self.left_overs.settled => {}
+                Output::LeftOver { .. } if decision.instance <= self.resubmissions.settled => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
-                    self.left_overs.take(channel, sequence, envelopes);
+                    self.resubmissions.take(channel, sequence, envelopes);
                 }
                 Output::Block(block) => self.on_block(block).await?,
                 Output::Configured { channel, config } => self.on_configured(&channel, config),
@@ -316,8 +316,8 @@ impl Application {
 
     /// What its channels leave over after they have moved.
     #[must_use]
-    pub(crate) const fn left_overs(&self) -> &Resubmissions {
-        &self.left_overs
+    pub(crate) const fn resubmissions(&self) -> &Resubmissions {
+        &self.resubmissions
     }
 
     /// What it has done.

@@ -136,8 +136,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         };
         let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
         // An even clock: that this node is overloaded is no reason to put off a cut by time.
-        let (clock, in_force, left_overs) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
-        let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, left_overs)?;
+        let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
+        let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
         check_ledgers(&application, &view)?;
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());

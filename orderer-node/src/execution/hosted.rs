@@ -76,10 +76,10 @@ impl replica_host::Application for OrderingService {
 
     /// Waits until every block that was cut is in its ledger, and the envelopes of moved channels are resubmitted.
     fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
-        let (ledgers, left_overs) = (self.application.ledgers(), self.application.left_overs().clone());
-        let taken = left_overs.taken();
+        let (ledgers, resubmissions) = (self.application.ledgers(), self.application.resubmissions().clone());
+        let taken = resubmissions.taken();
         Box::pin(async move {
-            left_overs.are_passed_on(taken).await;
+            resubmissions.are_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
                 // A channel that is removed meanwhile needs no blocks any more.

@@ -22,12 +22,12 @@ use replica_host::disk::DiskError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-pub use self::spool::Kept;
+pub use self::spool::Spool;
 
 /// Where the members of a group put what is left over. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Resubmissions {
-    queue: mpsc::UnboundedSender<LeftOver>,
+    queue: mpsc::UnboundedSender<Resubmission>,
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
@@ -38,7 +38,7 @@ pub struct Resubmissions {
 /// The other end.
 #[derive(Debug)]
 pub struct ResubmissionQueue {
-    waiting: mpsc::UnboundedReceiver<LeftOver>,
+    waiting: mpsc::UnboundedReceiver<Resubmission>,
     passed_on: watch::Sender<u64>,
 }
 
@@ -51,7 +51,7 @@ struct Envelopes {
 }
 
 #[derive(Debug)]
-struct LeftOver {
+struct Resubmission {
     what: Envelopes,
     _room: OwnedSemaphorePermit,
 }
@@ -75,10 +75,10 @@ pub trait Destinations: Send + Sync {
 
 /// Both ends for one group.
 #[must_use]
-pub fn left_overs() -> (Resubmissions, ResubmissionQueue) {
+pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
     let (sender, passed_on) = watch::channel(0);
-    let room = Arc::new(Semaphore::new(LEFT_OVER_BYTES_MAX));
+    let room = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
     (
         Resubmissions { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
         ResubmissionQueue { waiting, passed_on: sender },
@@ -91,11 +91,11 @@ impl Resubmissions {
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
         let bytes: usize = envelopes.iter().map(Bytes::len).sum();
-        let bytes = u32::try_from(bytes.clamp(1, LEFT_OVER_BYTES_MAX)).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX);
         match Arc::clone(&self.room).try_acquire_many_owned(bytes) {
             Ok(room) => {
                 let what = Envelopes { channel, sequence, envelopes };
-                drop(self.queue.send(LeftOver { what, _room: room }));
+                drop(self.queue.send(Resubmission { what, _room: room }));
             }
             Err(_) => {
                 // What comes later must not be counted in its place.
@@ -131,16 +131,16 @@ pub async fn pass_on(
     queue: ResubmissionQueue,
     group: GroupId,
     destinations: Arc<impl Destinations + 'static>,
-    kept: Arc<Kept>,
+    spool: Arc<Spool>,
 ) {
     let ResubmissionQueue { mut waiting, passed_on } = queue;
     let (mut under_way, mut has_ended) = (FuturesOrdered::new(), false);
-    let mut behind = std::pin::pin!(pass_on_kept(group, &*destinations, &kept));
+    let mut behind = std::pin::pin!(resubmit_spooled(group, &*destinations, &spool));
     while !(has_ended && under_way.is_empty()) {
         tokio::select! {
             Some(()) = under_way.next(), if !under_way.is_empty() => passed_on.send_modify(|count| *count += 1),
-            left_over = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match left_over {
-                Some(left_over) => under_way.push_back(pass_on_or_keep(left_over, group, &*destinations, &kept)),
+            resubmission = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match resubmission {
+                Some(resubmission) => under_way.push_back(resubmit_or_spool(resubmission, group, &*destinations, &spool)),
                 None => has_ended = true,
             },
             () = &mut behind => {}
@@ -148,18 +148,23 @@ pub async fn pass_on(
     }
 }
 
-async fn pass_on_or_keep(left_over: LeftOver, group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
-    let LeftOver { what, _room } = left_over;
-    let mut passing = Passing::new(what);
+async fn resubmit_or_spool(
+    resubmission: Resubmission,
+    group: GroupId,
+    destinations: &impl Destinations,
+    spool: &Arc<Spool>,
+) {
+    let Resubmission { what, _room } = resubmission;
+    let mut attempt = Attempt::new(what);
     // What comes behind something that waits has no better prospects.
-    let mut is_hopeful = !kept.waiting().contains_key(&passing.what.channel);
+    let mut is_hopeful = !spool.waiting().contains_key(&attempt.what.channel);
     loop {
-        if is_hopeful && passing.pass_on(kept.after, group, destinations).await {
+        if is_hopeful && attempt.pass_on(spool.after, group, destinations).await {
             return;
         }
         is_hopeful = true;
-        let (on_disk, keeping) = (Arc::clone(kept), passing.what.clone());
-        let Envelopes { channel, envelopes, .. } = &passing.what;
+        let (on_disk, keeping) = (Arc::clone(spool), attempt.what.clone());
+        let Envelopes { channel, envelopes, .. } = &attempt.what;
         match tokio::task::spawn_blocking(move || on_disk.keep(&keeping)).await {
             Ok(Ok(true)) => {
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
@@ -173,19 +178,19 @@ async fn pass_on_or_keep(left_over: LeftOver, group: GroupId, destinations: &imp
 }
 
 /// Passes on what is on the disk. Never ends.
-async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
+async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
     // Of each channel that does not get on, what is left of its first file; the other channels are not to wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
     loop {
-        let Some((number, channel)) = kept.oldest(&stuck) else {
-            tokio::time::sleep(kept.after).await;
+        let Some((number, channel)) = spool.oldest(&stuck) else {
+            tokio::time::sleep(spool.after).await;
             stuck.clear();
             continue;
         };
-        let mut passing = match begun.remove(&number) {
-            Some(passing) => passing,
-            None => match on_disk(kept, move |kept| kept.read(number)).await {
-                Ok(Some(what)) => Passing::new(what),
+        let mut attempt = match begun.remove(&number) {
+            Some(attempt) => attempt,
+            None => match on_disk(spool, move |spool| spool.read(number)).await {
+                Ok(Some(what)) => Attempt::new(what),
                 Ok(None) => {
                     stuck.insert(channel);
                     continue;
@@ -197,11 +202,11 @@ async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &A
                 }
             },
         };
-        let is_passed_on = passing.pass_on(kept.after, group, destinations).await;
+        let is_passed_on = attempt.pass_on(spool.after, group, destinations).await;
         if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
-            begun.insert(number, passing);
+            begun.insert(number, attempt);
             stuck.insert(channel);
-        } else if let Err(error) = on_disk(kept, move |kept| kept.remove(number)).await {
+        } else if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             stuck.insert(channel);
         }
@@ -209,21 +214,21 @@ async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &A
 }
 
 async fn on_disk<T: Default + Send + 'static>(
-    kept: &Arc<Kept>,
-    work: impl FnOnce(&Kept) -> Result<T, DiskError> + Send + 'static,
+    spool: &Arc<Spool>,
+    work: impl FnOnce(&Spool) -> Result<T, DiskError> + Send + 'static,
 ) -> Result<T, DiskError> {
-    let kept = Arc::clone(kept);
-    tokio::task::spawn_blocking(move || work(&kept)).await.unwrap_or_else(|_| Ok(T::default()))
+    let spool = Arc::clone(spool);
+    tokio::task::spawn_blocking(move || work(&spool)).await.unwrap_or_else(|_| Ok(T::default()))
 }
 
 /// Something on its way to the new group.
-struct Passing {
+struct Attempt {
     what: Envelopes,
     /// Nobody has looked yet whether the others have passed it on.
     is_new: bool,
 }
 
-impl Passing {
+impl Attempt {
     const fn new(what: Envelopes) -> Self {
         Self { what, is_new: true }
     }
@@ -283,7 +288,7 @@ async fn submit_all(way: &dyn Submit, channel: &ChannelId, sequence: u64, envelo
 }
 
 /// Bytes of envelopes that may be waiting to be passed on.
-const LEFT_OVER_BYTES_MAX: usize = 256 << 20;
+const QUEUED_BYTES_MAX: usize = 256 << 20;
 
 /// Commands whose envelopes are passed on side by side.
 const AT_ONCE_MAX: usize = 16;
@@ -348,23 +353,23 @@ mod tests {
         }
     }
 
-    fn kept(disk: &MemDisk, after: Duration) -> Arc<Kept> {
-        Arc::new(Kept::open(Arc::new(disk.clone()), after).unwrap())
+    fn spool(disk: &MemDisk, after: Duration) -> Arc<Spool> {
+        Arc::new(Spool::open(Arc::new(disk.clone()), after).unwrap())
     }
 
     #[tokio::test]
     async fn everything_is_passed_on_and_only_then_a_checkpoint_may_pass() {
-        let (left_overs, queue) = left_overs();
+        let (resubmissions, queue) = resubmissions();
         let envelope = |number: u8| Bytes::copy_from_slice(&[number]);
-        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![envelope(1), envelope(2)]);
-        left_overs.take(ChannelId::new("not-ours").unwrap(), 0, vec![envelope(3)]);
-        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
-        assert_eq!(left_overs.taken(), 3);
+        resubmissions.take(ChannelId::new("ch").unwrap(), 0, vec![envelope(1), envelope(2)]);
+        resubmissions.take(ChannelId::new("not-ours").unwrap(), 0, vec![envelope(3)]);
+        resubmissions.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
+        assert_eq!(resubmissions.taken(), 3);
         let elsewhere = Elsewhere::default();
-        let waiting = tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(1)).await;
+        let waiting = tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(1)).await;
         assert!(waiting.is_err());
-        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), kept(&MemDisk::default(), KEPT_AFTER)));
-        left_overs.are_passed_on(3).await;
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), KEPT_AFTER)));
+        resubmissions.are_passed_on(3).await;
         let mut taken = elsewhere.0.lock().unwrap().1.clone();
         taken.sort();
         assert_eq!(taken, [envelope(1), envelope(2), envelope(4)]);
@@ -372,42 +377,42 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_beyond_the_bound_holds_back_checkpoints_until_the_node_starts_again() {
-        let (left_overs, queue) = left_overs();
+        let (resubmissions, queue) = resubmissions();
         let channel = ChannelId::new("ch").unwrap();
-        let all = vec![0; LEFT_OVER_BYTES_MAX].into();
-        left_overs.take(channel.clone(), 0, vec![all]);
-        left_overs.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
-        left_overs.take(channel, 0, vec![Bytes::from_static(b"and more")]);
+        let all = vec![0; QUEUED_BYTES_MAX].into();
+        resubmissions.take(channel.clone(), 0, vec![all]);
+        resubmissions.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
+        resubmissions.take(channel, 0, vec![Bytes::from_static(b"and more")]);
         tokio::spawn(pass_on(
             queue,
             GroupId([1; 32]),
             Map::to(&Elsewhere::default()),
-            kept(&MemDisk::default(), KEPT_AFTER),
+            spool(&MemDisk::default(), KEPT_AFTER),
         ));
-        left_overs.are_passed_on(1).await;
-        assert!(tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(2)).await.is_err());
+        resubmissions.are_passed_on(1).await;
+        assert!(tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(2)).await.is_err());
     }
     #[tokio::test]
     async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_a_loss_of_power() {
         let (disk, elsewhere, channel) = (MemDisk::default(), Elsewhere::default(), ChannelId::new("ch").unwrap());
         let envelopes: Vec<Bytes> = (0..3).map(|number: u8| Bytes::copy_from_slice(&[number])).collect();
         let never = watch::Sender::new(false);
-        let (first, queue) = left_overs();
+        let (first, queue) = resubmissions();
         first.take(channel.clone(), 7, envelopes[..2].to_vec());
         first.take(channel.clone(), 7, envelopes[2..].to_vec());
-        let passing =
-            pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), kept(&disk, SOON));
-        let passing = tokio::spawn(passing);
+        let attempt =
+            pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), spool(&disk, SOON));
+        let attempt = tokio::spawn(attempt);
         tokio::time::timeout(Duration::from_secs(10), first.are_passed_on(2)).await.unwrap();
-        passing.abort();
+        attempt.abort();
         assert!(elsewhere.0.lock().unwrap().1.is_empty());
 
         disk.crash();
-        let kept = kept(&disk, SOON);
-        assert_eq!(kept.waiting(), [(channel, 2)].into());
-        let (_second, queue) = left_overs();
-        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&kept)));
-        while !kept.waiting().is_empty() {
+        let spool = spool(&disk, SOON);
+        assert_eq!(spool.waiting(), [(channel, 2)].into());
+        let (_second, queue) = resubmissions();
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        while !spool.waiting().is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         // The group leaves out what comes twice.

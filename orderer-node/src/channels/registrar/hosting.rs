@@ -93,7 +93,7 @@ pub struct Hosting {
 struct Running {
     hosted: Arc<HostedGroup>,
     origin: Origin,
-    left_overs: Resubmissions,
+    resubmissions: Resubmissions,
 }
 
 /// Channels that come to a group.
@@ -134,7 +134,7 @@ pub struct HostedGroup {
     /// The frontend of our own clients.
     pub frontend: Option<EmbeddedFrontend>,
     /// What channels that moved have left over, and their new groups do not take yet.
-    pub(crate) left_over: Arc<resubmission::Kept>,
+    pub(crate) spool: Arc<resubmission::Spool>,
 }
 
 impl Hosting {
@@ -300,11 +300,12 @@ impl Hosting {
             limits: MeshLimits::default(),
         })?;
         let (dir, journal_dir) = self.folders(id);
-        let (mut left_overs, queue) = resubmission::left_overs();
-        left_overs.settled = settled;
-        let kept = DirDisk::open(dir.join(LEFT_OVER)).context("cannot use the folder of what channels left over")?;
-        let kept = Arc::new(resubmission::Kept::open(Arc::new(kept), resubmission::KEPT_AFTER)?);
-        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&kept)));
+        let (mut resubmissions, queue) = resubmission::resubmissions();
+        resubmissions.settled = settled;
+        let spool =
+            DirDisk::open(dir.join(SPOOL_FOLDER)).context("cannot use the folder of what channels left over")?;
+        let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
+        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
         let group = group::start(GroupSetup {
             me,
@@ -324,7 +325,7 @@ impl Hosting {
             verify: setup.verify.clone(),
             record: setup.record.clone(),
             sign: setup.sign.clone(),
-            left_overs: left_overs.clone(),
+            left_overs: resubmissions.clone(),
             faults: setup.faults.clone(),
         });
         let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
@@ -338,9 +339,9 @@ impl Hosting {
         } else {
             None
         };
-        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, left_over: kept });
+        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool });
         self.ended().remove(&id);
-        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, left_overs });
+        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions });
         Ok(hosted)
     }
 
@@ -413,7 +414,7 @@ fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
 }
 
 /// The folder, within that of a group, of what channels have left over and nobody takes yet.
-const LEFT_OVER: &str = "left-over";
+const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {
     let key = |consenter: &fabric_channel::Consenter| match &consenter.identity {

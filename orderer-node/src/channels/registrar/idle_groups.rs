@@ -51,7 +51,7 @@ impl Inner {
     fn idle_activity(&self, hosted: &HostedGroup) -> Option<Activity> {
         let is_in_it = |entry: &Entry| matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
         let has_work = self.entries().values().any(is_in_it)
-            || self.hosting.has_left_overs(hosted)
+            || self.hosting.has_resubmissions(hosted)
             || !hosted.group.catch_up.report().channels.is_empty();
         (!has_work).then(|| Activity {
             delivered: hosted.group.replica.status.borrow().delivered,

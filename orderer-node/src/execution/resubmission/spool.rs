@@ -17,7 +17,7 @@ use super::Envelopes;
 
 /// The folder of one group. Everything in here reads or writes files.
 #[derive(Debug)]
-pub struct Kept {
+pub struct Spool {
     /// How long a new group may take before something waits here, and how often it is tried from here.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
@@ -34,7 +34,7 @@ struct File {
     digest: [u8; 32],
 }
 
-impl Kept {
+impl Spool {
     /// Opens the folder. Files that nobody can read are left where they are: the other members pass on what is in them.
     ///
     /// # Errors
@@ -76,7 +76,7 @@ impl Kept {
             if files.values().any(|file| file.digest == new.digest) {
                 return Ok(true);
             }
-            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > KEPT_BYTES_MAX {
+            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > SPOOL_BYTES_MAX {
                 return Ok(false);
             }
         }
@@ -135,7 +135,7 @@ fn encode(envelopes: &Envelopes) -> Bytes {
 fn read(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
     let file = disk.open(&name_of(number))?;
     let length = file.len()?;
-    if length > KEPT_BYTES_MAX {
+    if length > SPOOL_BYTES_MAX {
         return Ok(None);
     }
     let mut bytes = vec![0; length as usize];
@@ -157,7 +157,7 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
 }
 
 /// Bytes that one group may keep so. What is beyond them holds back its checkpoints.
-const KEPT_BYTES_MAX: u64 = 1 << 30;
+const SPOOL_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";
 const NEW: &str = "new";

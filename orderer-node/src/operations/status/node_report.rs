@@ -53,7 +53,7 @@ pub struct LeftOverReport {
 impl LeftOverReport {
     pub(super) fn all_of(hosted: &HostedGroup) -> impl Iterator<Item = Self> {
         let group = hosted.id().to_string();
-        let waiting = hosted.left_over.waiting().into_iter();
+        let waiting = hosted.spool.waiting().into_iter();
         waiting.map(move |(channel, commands)| Self { group: group.clone(), channel: channel.to_string(), commands })
     }
 }

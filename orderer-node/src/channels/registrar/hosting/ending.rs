@@ -14,7 +14,7 @@ use replica_host::net::directory::Directory;
 use replica_host::replica::CHECKPOINTS;
 use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, LEFT_OVER, Membership, Running};
+use super::{HostedGroup, Hosting, Membership, Running, SPOOL_FOLDER};
 use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
 
@@ -56,15 +56,15 @@ impl Hosting {
     }
 
     /// Is anything that channels have left over in this group not passed on yet?
-    pub(in crate::channels::registrar) fn has_left_overs(&self, hosted: &HostedGroup) -> bool {
-        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.left_overs.is_under_way());
-        is_under_way || !hosted.left_over.waiting().is_empty()
+    pub(in crate::channels::registrar) fn has_resubmissions(&self, hosted: &HostedGroup) -> bool {
+        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way());
+        is_under_way || !hosted.spool.waiting().is_empty()
     }
 
     /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing left to do for the
     /// instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
-        let Some(Running { hosted, origin, left_overs }) = self.groups().remove(&group) else { return };
+        let Some(Running { hosted, origin, resubmissions }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
@@ -76,7 +76,7 @@ impl Hosting {
             frontend.stop().await;
         }
         hosted.mesh.close();
-        drop((hosted, left_overs));
+        drop((hosted, resubmissions));
         match tokio::time::timeout(END_TIMEOUT, self.unlocked(group)).await {
             Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
             Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
@@ -130,7 +130,7 @@ impl Hosting {
             folder.exists() && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
         };
         let (dir, journal) = self.folders(group);
-        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(LEFT_OVER)] {
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {
             while is_locked(&folder) {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
