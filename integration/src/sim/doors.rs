@@ -1,7 +1,7 @@
 //! Whom each node lets in as a frontend: not the same everywhere.
 //!
 //! In the product a node's own clock and configuration, and what it was told of certificates, decide that
-//! (`orderer-node/src/keys/frontend_admission.rs`). No door is asked about bodies that come from another replica: what a frontend has
+//! (`orderer-node/src/keys/frontend_door.rs`). No door is asked about bodies that come from another replica: what a frontend has
 //! sealed is verified by its name alone, by all alike, or a batch that one node holds could not be written for by the next.
 //!
 //! Here a closed door takes no requests. It goes on telling of blocks, so that what a frontend sees does not depend on who is
