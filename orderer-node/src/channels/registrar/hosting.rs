@@ -66,7 +66,7 @@ pub struct HostingSetup {
     /// Checks what clients send.
     pub verify: WorkPool,
     /// Checks what the other members say.
-    pub record: WorkPool,
+    pub hear: WorkPool,
     /// Signs.
     pub sign: WorkPool,
     /// Where links of other replicas come in.
@@ -323,7 +323,7 @@ impl Hosting {
             mesh: (mesh.clone(), events),
             sources: BlockSource::of_group(&ordering, me, &setup.mesh_identity, &directory),
             verify: setup.verify.clone(),
-            record: setup.record.clone(),
+            hear: setup.hear.clone(),
             sign: setup.sign.clone(),
             left_overs: resubmissions.clone(),
             faults: setup.faults.clone(),

@@ -16,7 +16,6 @@ use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
 use mod_smart::GroupId;
-use prost::Message as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
