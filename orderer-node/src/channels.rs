@@ -1,4 +1,4 @@
-//! The life of channels at a node: joined, followed, caught up, moved and removed.
+//! The life cycle of a node's channels, from joining to removal.
 
 pub mod administration;
 pub mod catch_up;

@@ -1,11 +1,10 @@
-//! The configuration of a node, in two stages: what was written ([`Written`], private), and what it means ([`Resolved`]).
+//! The configuration of a node, in two stages: what was written, then what it means ([`Resolved`]).
 //!
-//! This is the form of the `orderer-node` binary, a TOML file. [`crate::config::orderer_yaml`] reads Fabric's form; both give a
-//! [`Resolved`].
+//! [`Config`] reads the TOML form of the `orderer-node` program, and [`orderer_yaml`] reads Fabric's form.
 //!
-//! Everything that can be wrong with the file itself is said before the first socket opens: an unknown key with its line
-//! and the nearest known one, a value that cannot be what its key wants, settings that contradict each other. Relative
-//! paths are relative to the file. Reading what the paths point at is the business of the modules that use them.
+//! Every error in the file itself is reported before the first socket opens: an unknown key with its line and the
+//! nearest known key, an invalid value, settings that contradict each other. Relative paths are relative to the file.
+//! The modules that use the paths read what they point at.
 
 mod contradiction;
 mod group_life;
@@ -60,9 +59,9 @@ pub struct Resolved {
     pub verification: Verification,
     /// Genesis blocks of the channels to join at start.
     pub channels: Vec<PathBuf>,
-    /// Where nodes are dialled that are not where the channels' configurations say: the `host:port` there, and the one here.
+    /// Address overrides: the `host:port` in the channels' configurations, and the one to dial instead.
     pub addresses: BTreeMap<String, String>,
-    /// Limits of the protocol. Of what stands in both, [`Resolved::group_settings`] counts.
+    /// Limits of the protocol. [`Resolved::group_settings`] wins where both have a value.
     pub limits: Limits,
     /// What the members of a group share besides the channels' configurations.
     pub group_settings: GroupSettings,
@@ -72,7 +71,7 @@ pub struct Resolved {
     pub sockets: Sockets,
     /// Whether this process also runs a frontend: Broadcast and Deliver on its own listener.
     pub embedded_frontend: bool,
-    /// Whether the process tells what each stage of an envelope's way costs.
+    /// Whether the process reports the processor time of each stage.
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.
     pub stage_times_exact: bool,
@@ -80,7 +79,7 @@ pub struct Resolved {
     pub admin: Option<HttpListener>,
     /// Health, metrics, the log levels and the version.
     pub operations: Option<HttpListener>,
-    /// Who gets the metrics.
+    /// Where metrics are published.
     pub metrics: MetricsProvider,
     /// What the channel participation API may do.
     pub participation: Participation,
@@ -90,7 +89,7 @@ pub struct Resolved {
     pub grpc: GrpcLimits,
     /// Bounds on how fast clients may send.
     pub throttling: Throttling,
-    /// How long before a certificate of this node ends its end is warned of.
+    /// How long before a certificate of this node expires the warning begins.
     pub certificate_expiry_warning: Duration,
     /// What to log: in the syntax of `tracing-subscriber`'s `EnvFilter` if it comes from TOML, in Fabric's
     /// ([`crate::operations::logging`]) if it comes from `orderer.yaml`.
@@ -108,7 +107,7 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
-/// TLS of the listener for clients (contract 1.2).
+/// TLS of the listener for clients (docs/fabric-contract.md#transport).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// What the server shows.
@@ -117,7 +116,7 @@ pub struct TlsFiles {
     pub client_auth_required: bool,
     /// Authorities accepted besides those of the channels' organisations; PEM files.
     pub client_root_cas: Vec<PathBuf>,
-    /// A client's certificate that was good so long ago is accepted too.
+    /// A client certificate that was valid this long ago is accepted too.
     pub time_shift: Duration,
 }
 
@@ -131,7 +130,7 @@ pub struct ClusterListen {
 /// The local MSP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalMspFiles {
-    /// The folder, laid out as contract 7.2 says.
+    /// The folder, laid out as in docs/fabric-contract.md#local-msp.
     pub dir: PathBuf,
     /// Where the private key is looked for; `keystore/` in that folder unless the configuration says otherwise.
     pub keystore: PathBuf,

@@ -1,4 +1,4 @@
-//! What a node does with the order: it cuts, signs and stores the blocks of a group's channels.
+//! Executes a group's decisions, turning them into the signed blocks of its channels.
 
 pub mod application;
 pub mod embedded;

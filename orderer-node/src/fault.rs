@@ -1,4 +1,4 @@
-//! Faults: what failed in this node's own surroundings and stops it, with one clear line.
+//! Faults: failures of this node's environment that stop it with one clear line.
 
 use std::error::Error;
 use std::io;
@@ -26,9 +26,9 @@ pub enum Fault {
     /// A ledger could not be made durable.
     #[error("channel {channel}: the ledger cannot be made durable: {error}")]
     Unsynced {
-        /// Whose.
+        /// The ledger's channel.
         channel: ChannelId,
-        /// Why.
+        /// Why the sync failed.
         #[source]
         error: Arc<LedgerError>,
     },
@@ -46,15 +46,15 @@ pub enum Fault {
         "channel {channel}: block {number} was decided again with another header; the data folder does not belong to this history"
     )]
     Diverged {
-        /// The channel.
+        /// The channel's name.
         channel: String,
-        /// The block.
+        /// The block's number.
         number: u64,
     },
     /// The administrator joined a channel with another genesis block than the one that a quorum opened it with.
     #[error("channel {channel}: its ordering group opened it with another genesis block than the one joined here")]
     OtherGenesis {
-        /// The channel.
+        /// The channel's name.
         channel: String,
     },
     /// The group goes on by rules that this release does not have.
@@ -63,7 +63,8 @@ pub enum Fault {
         highest = blockcutter::Level::HIGHEST
     )]
     Level(blockcutter::Level),
-    /// A quorum has understood a request that this release does not. Passing it over would make other blocks than theirs.
+    /// A quorum has accepted a command that this release does not know. Skipping it would produce other blocks than
+    /// theirs.
     #[error(
         "instance {0} holds a command that this release does not know ({1}): start the release of the other members, which goes on from here"
     )]
@@ -87,7 +88,7 @@ impl Fault {
         false
     }
 
-    /// Says in the log, as the last thing, why this node stops and what its operator can do.
+    /// Logs why this node stops and what its operator can do.
     pub fn log(&self) {
         if self.is_lack_of_room() {
             tracing::error!(fault = %self, "this node stops: there is no room on its disk; nothing is lost, and it goes on from here");

@@ -1,9 +1,9 @@
 //! The keys that this node accepts, by the rules of Fabric's channels.
 //!
-//! One private key stands for a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
+//! One private key identifies a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
 //! server TLS certificate (type etcdraft). The channel configuration pins it, and the vote key is derived from it
 //! ([`replica_host::keys`]). [`NodeKeyring`] adds which frontends are admitted and which levels the members consent to.
-//! Contract 7.2, 7.5, 9.2.
+//! See docs/fabric-contract.md#local-msp, docs/fabric-contract.md#signing and docs/fabric-contract.md#bft-consenters.
 
 mod frontend_admission;
 mod frontends;

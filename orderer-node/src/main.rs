@@ -15,7 +15,7 @@ use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Keeps the memory of a program flat that runs for months.
+/// Keeps memory use flat in a process that runs for months.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

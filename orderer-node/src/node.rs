@@ -1,4 +1,4 @@
-//! The process: reads what the configuration points at, recovers, starts every task, and ends with one clear line.
+//! The life cycle of a node's process, from the resolved configuration to its last log line.
 
 mod connections;
 mod services;
@@ -50,13 +50,13 @@ pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> 
     let (faults, mut fault) = Faults::channel();
     let shutdown = CancellationToken::new();
     let _guard = shutdown.clone().drop_guard();
-    // From here on: whoever reads that the node serves may stop it at once, and recovery may take long.
+    // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
     let mut signals = StopSignals::hear(Terminal::Outlive)?;
     let disks = Disks::of(&config);
     let serving = async {
         disks.wait_for_room().await;
         if let Err(error) = start(&config, log, faults, shutdown.clone()).await {
-            // What it met may only be the consequence.
+            // The start error may only be the consequence of a fault.
             return Err(fault.try_recv().map_or(error, |fault| {
                 fault.log();
                 fault.into()
@@ -82,7 +82,7 @@ pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> 
     ended.inspect_err(|error| disks.begin_again_after(error))
 }
 
-/// Starts a node: when this returns it serves requests. Gives what its channels are administered with.
+/// Starts a node: when this returns it serves requests. Returns the registrar of its channels.
 ///
 /// # Errors
 /// What keeps it from starting.
@@ -235,7 +235,7 @@ impl Node {
             verification: config.verification,
             limits: config.limits.clone(),
             settings: config.group_settings.clone(),
-            // One of them is never busy with large work.
+            // One thread is always free of large jobs.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
             hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
             sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
@@ -261,7 +261,7 @@ impl Node {
         Ok(registrar)
     }
 
-    /// The certificates of this node whose end its operator should not miss.
+    /// The certificates of this node whose expiry is monitored.
     fn watched_certificates(&self, config: &Resolved) -> anyhow::Result<Vec<WatchedCertificate>> {
         let mut watched = vec![WatchedCertificate::new("signing", self.msp.identity().certificate().der())?];
         if let Some(tls) = &self.tls {
@@ -276,7 +276,8 @@ impl Node {
     fn security(&self, config: &Resolved) -> anyhow::Result<Security> {
         let (Some(identity), Some(files)) = (&self.tls, &config.tls) else { return Ok(Security::Plain) };
         let client_auth = if files.client_auth_required {
-            // Clients of every organisation of every channel, whom the operator names besides, and the consenters.
+            // The clients of every organisation of every channel, those of the operator's authorities, and the
+            // consenters.
             let authorities = services::authorities(&files.client_root_cas)?;
             let trusted = TrustedClients::following(self.channels.clone(), authorities)?;
             ClientAuth::Required(Arc::new(trusted.looking_back(files.time_shift)))
@@ -305,8 +306,8 @@ fn log_verification_mode(verification: Verification) {
     }
 }
 
-/// A write beyond a limit on the size of files fails then, as it does on a full disk, instead of ending the process without a
-/// word. Holds until the process ends.
+/// Makes a write beyond the file size limit fail as on a full disk, instead of killing the process silently. Holds
+/// until the process ends.
 fn handle_file_size_signal() -> anyhow::Result<()> {
     drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
     Ok(())
@@ -316,8 +317,8 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
 }
 
-/// Blocks fetched from others that may be in the pool that checks them, or on their way out of it. What clients send there has bounds of its
-/// own: [`replica_host::work_pool::ClientWork`].
+/// Fetched blocks that may be in the verify pool or on their way out of it. Clients' jobs there have their own bounds:
+/// [`replica_host::work_pool::ClientWork`].
 const VERIFY_JOBS_MAX: usize = 1024;
 
 /// The same for messages of other members.

@@ -1,8 +1,8 @@
-//! The operations endpoint: health, readiness, log levels, version, metrics and a status page, over HTTP (contract 6).
+//! The operations endpoint: health, readiness, log levels, version, metrics and a status page, over HTTP.
 //!
-//! Everything is told from one [`Snapshot`], taken when somebody asks: nothing is counted for this endpoint alone, and whoever
-//! does not ask pays nothing. `/healthz`, `/readyz` and `/version` are open to everybody, for probes have no certificates; the
-//! rest wants a client certificate where there is TLS.
+//! Every answer comes from one [`Snapshot`], taken on request, so an unused endpoint costs nothing. `/healthz`,
+//! `/readyz` and `/version` need no client certificate, because probes have none; with TLS all other paths do. See
+//! docs/fabric-contract.md#operations-endpoint.
 
 pub mod disk_space;
 pub mod hand_over;
@@ -44,7 +44,7 @@ pub trait LogSpec: Send + Sync + 'static {
     /// Why it cannot be; the one before stays.
     fn set(&self, spec: &str) -> Result<(), String>;
 
-    /// How many entries there were; nothing where nobody counts them.
+    /// How many entries were logged; zero if this log does not count them.
     fn counts(&self) -> LogCounts {
         LogCounts::default()
     }
@@ -94,7 +94,7 @@ pub struct Operations {
     pub observed: Arc<dyn Observed>,
     /// Log levels.
     pub log_spec: Arc<dyn LogSpec>,
-    /// Told at `/version`.
+    /// Served at `/version`.
     pub version: Version,
     /// Is `/metrics` served? `Metrics.Provider: prometheus` in `orderer.yaml`.
     pub has_metrics: bool,

@@ -1,11 +1,12 @@
 //! The node's side of frontend sessions: requests come in, answers and signed blocks go out.
 //!
-//! Every session is bounded: requests wait in the verify pool's room before the socket is read on, answers have a queue as
-//! long as a frontend's window, and a subscription holds one block at a time and waits until the last one was taken.
+//! Every session is bounded. Its socket is not read while a request waits for room in the verify pool, its answer queue
+//! is as long as a frontend's window, and a subscription holds one block at a time.
 //!
-//! Who may read what is in [`rights`]. A subscription that may not begin yet waits for the configuration that permits it, for this node may
-//! be behind others. One that loses its right ends the whole session, which is the only way to say why that frontends of every version
-//! understand; the frontend comes back at once for what is left to it.
+//! The module `rights` decides what a caller may read. A subscription that is not permitted yet waits for a
+//! configuration that permits it, because this node may lag behind others. One that loses its right ends the whole
+//! session, which is the only refusal that frontends of every version understand; the frontend reconnects at once for
+//! its remaining channels.
 
 mod block_server;
 pub mod credential_store;
@@ -53,11 +54,9 @@ pub use table::SessionTable;
 /// What all sessions of one group at this node share.
 #[derive(Debug)]
 pub struct SessionHost {
-    /// Our place in the view.
     pub(crate) me: ReplicaId,
-    /// The group.
     pub(crate) view: View,
-    /// What that is, as frontends are told.
+    /// What a frontend's hello must match.
     pub(crate) parameters: HandshakeParameters,
     /// Its members, by the keys that never change.
     pub(crate) group: Arc<OrderingGroup>,
@@ -65,25 +64,22 @@ pub struct SessionHost {
     pub(crate) members: Arc<Directory>,
     /// Grows after each change of what the configurations say.
     pub(crate) configured: watch::Sender<u64>,
-    /// Who may submit.
+    /// Admits frontends.
     pub(crate) keyring: Arc<NodeKeyring>,
-    /// What is kept of them on the disk.
+    /// Stores the credentials of admitted frontends.
     pub(crate) credentials: Arc<CredentialStore>,
-    /// Where faults go.
     pub(crate) faults: Faults,
     /// The channels joined here.
     pub(crate) channels: JoinedChannels,
     /// Signs blocks that others have made.
     pub(crate) signer: BlockSigner,
-    /// Where that is done.
+    /// The pool that signs them.
     pub(crate) sign: WorkPool,
-    /// Checks what comes in.
+    /// The pool that verifies requests.
     pub(crate) verify: WorkPool,
-    /// By what configuration.
     pub(crate) validator: BodyValidator,
     /// Where checked requests go.
     pub(crate) inbox: mpsc::Sender<Event>,
-    /// The sessions that stand.
     pub(crate) table: Arc<SessionTable>,
 }
 
@@ -161,7 +157,7 @@ where
     let work = host.verify.client(owner.clone());
     let work = if caller.is_member() { work.of_member() } else { work };
     let seat = work.sit(host.view.group(), frontend);
-    // The session stands before the frontend is welcomed, so that no answer is lost between the two.
+    // The session is registered before the welcome, so that no answer is lost between the two.
     host.table.insert(frontend, owner, answers.clone());
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
     let first = ToFrontend::Welcome(welcome).encode();
@@ -188,13 +184,13 @@ where
         () = host.inbox.closed() => Ok(()),
     };
     host.table.remove(frontend, &answers);
-    // Whoever is told so may close the connection before we do.
+    // A refused frontend may close the connection before we do.
     let refused = refusal.borrow().clone();
     refused.map_or(ended, |reason| Err(SessionEnd::Refused(reason)))
 }
 
 impl SessionHost {
-    /// Waits until a session must end because of what the configurations say, and for a moment more, in which the other side is told.
+    /// Waits until the configurations end a session, then a moment more for the refusal to be sent.
     async fn refuses(&self, caller: &Reader, refusal: &watch::Sender<Option<String>>) -> String {
         let mut refused = refusal.subscribe();
         let of_a_channel = async {
@@ -237,7 +233,7 @@ impl From<FrameError> for SessionEnd {
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the other side may take to hear why its session ends.
+/// How long sending the reason for a refusal may take.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Answers that may wait for a slow frontend: more than its window of requests.

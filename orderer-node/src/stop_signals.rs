@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(crate) enum Terminal {
     /// Stop in order.
     EndWith,
-    /// What it would do anyway: whoever has that signal ignored wants the program to stay.
+    /// Keeps the inherited behaviour: a parent that ignores the signal wants the program to stay.
     Outlive,
 }
 

@@ -1,7 +1,7 @@
 //! The `orderer` program: this node in the place of Fabric's, with its commands, files and variables.
 //!
-//! It ends with 0 when it was told to stop, with 1 when something kept it from starting or made it end, and with 2 when
-//! its arguments are wrong.
+//! It exits with 0 when it was told to stop, with 1 when it could not start or had to end, and with 2 when its
+//! arguments are wrong.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, programs};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Keeps the memory of a program flat that runs for months.
+/// Keeps memory use flat in a process that runs for months.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -69,7 +69,7 @@ fn start() -> anyhow::Result<()> {
     })
 }
 
-/// Operators of Fabric ask for a dump with SIGUSR1. There is none here; without an answer the signal would end the node.
+/// Fabric's operators request a dump with SIGUSR1. This node has none, but an unhandled signal would end it.
 async fn answer_user_signals(mut asked: Signal) {
     while asked.recv().await.is_some() {
         tracing::info!(

@@ -1,4 +1,4 @@
-//! The channel participation API over what this node really has: its registrar, its clients' side, its ledgers.
+//! Implements the channel participation API on this node's registrar, client service and ledgers.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use crate::channels::registrar::Registrar;
 /// What an administrator of this node can do.
 #[derive(Clone)]
 pub struct Administration {
-    /// Joins and removes.
+    /// Joins and removes channels.
     pub registrar: Registrar,
-    /// Takes updates, as it takes them from clients.
+    /// Takes config updates the same way as from clients.
     pub service: Service,
-    /// Whose blocks are served.
+    /// The channels whose blocks are served.
     pub channels: Channels,
 }
 
@@ -65,7 +65,7 @@ impl crate::channels::participation::Registrar for Administration {
     fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>> {
         Box::pin(async move {
             let info = self.info(&id).ok_or(FetchError::NotFound)?;
-            // Only channels that are ordered here are served to anybody.
+            // Only channels that this node orders are served.
             let channel = self.channels.find(id.as_str()).ok_or(match info.relation {
                 ConsensusRelation::Consenter => FetchError::NotFound,
                 _ => FetchError::Follower,

@@ -1,18 +1,19 @@
-//! Fetching the blocks that a ledger lacks after its node took over the state of others.
+//! Fetches the blocks that a ledger lacks after a state transfer.
 //!
-//! The state names the newest block of each channel by its header hash, and a quorum vouches for the state. So the whole
-//! chain below is known by its hashes: headers are asked for downwards from that block and each must hash to what the one
-//! above it says, until they meet the ledger; then the blocks are fetched upwards, each belonging to its header. It takes
-//! one correct source that has the blocks, certified or not. Signature sets are verified as well, under the
-//! configuration in force at each block, and stored with it: they are what clients are shown. A block whose set is not
-//! complete where it comes from gets our own signature alone, as if we had cut it, and is collected like any other; it takes `f + 1` sources
-//! to know what that is over.
+//! The state names the newest block of each channel by its header hash, and a quorum has signed the state, so the hash
+//! chain authenticates every earlier block. Headers are requested downwards from that block until they meet the ledger;
+//! each must have the hash that the one above it names. Then the blocks are fetched upwards and checked against their
+//! headers. One correct source that has the blocks, certified or not, is enough.
 //!
-//! A source is asked ahead, the blocks that come are judged side by side in the pool that checks what comes in, and stored
-//! one after the other. Meanwhile the node goes on: what it cuts waits behind the missing blocks ([`Ledger::expect`]).
-//! Memory is bounded by a few megabytes of blocks, or a few blocks where they are larger, and one section of hashes for
-//! each channel; what was asked for ahead waits at the source. A source that lies costs one retry: it is named, counted and avoided
-//! for a while; so is one that is silent or slow.
+//! Signature sets are verified under the configuration in force at each block, and stored with it for clients. A block
+//! whose set is incomplete at the source gets only our own signature, as if we had cut it, and its certificate is
+//! collected as usual. It takes `f + 1` sources to know which metadata value to sign.
+//!
+//! Requests are pipelined. Blocks are verified in parallel in the verify pool and stored in order. The node keeps
+//! running meanwhile: the blocks that it cuts wait behind the missing ones ([`Ledger::expect`]). Memory is bounded by a
+//! few megabytes of blocks (or a few blocks, if they are larger) and one section of hashes per channel; pipelined
+//! answers wait at the source. A malicious, silent or slow source costs one retry: it is logged, counted and avoided
+//! for a while.
 //!
 //! ```text
 //! start -> survey (links, downwards) -> for each section: links again, blocks (upwards) -> ledger -> backlog -> done
@@ -56,15 +57,15 @@ use crate::fault::{Fault, Faults};
 pub struct CatchUpSetup {
     /// The group that orders the channels.
     pub group: Arc<OrderingGroup>,
-    /// Where blocks can be had, see [`BlockSource::of_group`].
+    /// The nodes to fetch from; see [`BlockSource::of_group`].
     pub sources: Vec<BlockSource>,
     /// Signs the fetched blocks as this node.
     pub signer: BlockSigner,
-    /// Judges them.
+    /// Verifies the fetched blocks.
     pub verify: WorkPool,
     /// Where faults go.
     pub faults: Faults,
-    /// Waits.
+    /// Timeouts and back-off times.
     pub limits: CatchUpLimits,
 }
 
@@ -93,7 +94,7 @@ struct Shared {
     verify: WorkPool,
     faults: Faults,
     limits: CatchUpLimits,
-    /// Channels that fetch at a time.
+    /// Bounds how many channels fetch at once.
     places: Semaphore,
     counts: Counts,
 }
@@ -114,20 +115,20 @@ pub struct CatchUpReport {
     pub certified: u64,
     /// How often another source had to be asked.
     pub retries: u64,
-    /// What is missing.
+    /// The channels that still lack blocks.
     pub channels: Vec<ChannelReport>,
-    /// The sources, with what is held against them.
+    /// The sources, with their misbehaviour counts.
     pub sources: Vec<NodeCounters>,
 }
 
 /// A channel that lacks blocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ChannelReport {
-    /// Which one.
+    /// The channel's name.
     pub channel: String,
     /// The first block that is missing.
     pub from: u64,
-    /// The last one.
+    /// The last block that is missing.
     pub to: u64,
 }
 
@@ -143,11 +144,11 @@ impl BlockCatchUp {
         Self { shared: Arc::new(shared), running: Arc::default(), stop, _until_last: until_last }
     }
 
-    /// Sees to it that the ledger of a channel comes to hold every block up to `tip`, which the state of this node goes
-    /// on from. Says whether blocks are missing; they are fetched beside the caller then, and [`Ledger::watch`] tells
-    /// how far it has come. To be called before the first block after `tip` is handed to the ledger: from this call on,
-    /// such blocks wait there. Blocks up to `taken_up_at` were made by others before the group took the channel up. Calling it again with a later tip is fine, also while blocks are being fetched. Needs a
-    /// tokio runtime around it.
+    /// Makes the ledger of a channel hold every block up to `tip`, the block that this node's state continues from.
+    /// Returns whether blocks are missing; they are then fetched in the background, and [`Ledger::watch`] shows the
+    /// progress. Call it before the ledger is given the first block after `tip`: from this call on, such blocks wait
+    /// there. Blocks up to `taken_up_at` were made before the group took the channel over. It may be called again with
+    /// a later tip, even during a fetch. Needs a tokio runtime.
     ///
     /// # Errors
     /// The ledger holds, or is known to lead to, another block than `tip`; or it does not even hold the genesis block.
@@ -161,8 +162,8 @@ impl BlockCatchUp {
         self.start_or_refuse(channel, ledger, style, span, Err)
     }
 
-    /// The same. A fault that is met while blocks are fetched is shown to `refuse` first, which may give up the channel alone; the node goes on
-    /// then.
+    /// Like [`Self::start`], but a fault during the fetch goes to `refuse` first, which may give up just this channel
+    /// and let the node continue.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -190,7 +191,7 @@ impl BlockCatchUp {
         Ok(true)
     }
 
-    /// Fetches no more for a channel.
+    /// Stops fetching for a channel.
     pub fn forget(&self, channel: &ChannelId) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Running { stop, .. }) = running.remove(channel) {
@@ -217,8 +218,8 @@ impl BlockCatchUp {
     }
 }
 
-/// Fetches until nothing is missing. A tip that is named in the last moment finds the channel either still here, or gone
-/// and to be started again.
+/// Fetches until nothing is missing. A tip that arrives at the last moment finds the channel either still running, or
+/// removed and ready to be started again.
 async fn run(
     mut fetching: ChannelCatchUp,
     refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send,
@@ -232,7 +233,7 @@ async fn run(
             outcome = fetching.fetch_all() => outcome,
         };
         let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-        // Forgotten in the last moment; another may stand under its name by now.
+        // Cancelled at the last moment; the entry may belong to a new fetch by now.
         if stop.is_cancelled() {
             return;
         }

@@ -1,8 +1,8 @@
-//! The channel participation API: how an operator lists, joins, updates and removes the channels of a node, with Fabric's
-//! `osnadmin` or any HTTP client (contract 5).
+//! The channel participation API, by which `osnadmin` or any HTTP client manages a node's channels.
 //!
-//! This module knows paths, forms, statuses and texts. What a channel is, it asks a [`Registrar`]. Requests are judged in
-//! the order Fabric's orderer judges them: method and content type, `Accept`, names, body, and at last the channel itself.
+//! This module knows paths, forms, statuses and texts (docs/fabric-contract.md#participation-api); a [`Registrar`]
+//! knows the channels. Requests are validated in the same order as by Fabric's orderer: method and content type,
+//! `Accept`, names, body, and last the channel itself.
 
 mod answer;
 mod channel_info;
@@ -40,20 +40,20 @@ pub trait Registrar: Send + Sync + 'static {
         None
     }
 
-    /// Joins a channel. What comes back is true already, and survives a crash.
+    /// Joins a channel. The returned state is already in effect and survives a crash.
     fn join(&self, block: JoinBlock) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
     /// Leaves a channel and begins to delete its data.
     fn remove(&self, id: ChannelId) -> BoxFuture<'_, Result<(), RemoveError>>;
 
-    /// Submits a CONFIG_UPDATE envelope as a client would with Broadcast, and says where the channel stands then.
+    /// Submits a CONFIG_UPDATE envelope as a client would with Broadcast, and returns the channel's state.
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
 
     /// An encoded block with its metadata.
     fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>>;
 }
 
-/// A block that a channel can be joined with: its form and its configuration have been judged, not its signatures.
+/// A block that a channel can be joined with. Its form and its configuration are validated, its signatures are not.
 #[derive(Clone, Debug)]
 pub struct JoinBlock {
     /// Its number; 0 for a genesis block.
@@ -82,7 +82,7 @@ impl Default for ParticipationSettings {
 /// Why the API cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    /// Whoever reaches it may remove channels, so with TLS it wants to know who that is.
+    /// A client of this API can remove channels, so with TLS it must be authenticated.
     #[error("Admin.TLS.ClientAuthRequired must be true when Admin.TLS.Enabled is")]
     ClientAuthNotRequired,
     /// The socket or its certificates.

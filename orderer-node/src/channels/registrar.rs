@@ -1,4 +1,5 @@
-//! The channels of this node: joined, followed, ordered and removed while it runs, as `osnadmin` asks (contract, section 5).
+//! The registry of this node's channels, which `osnadmin` changes at run time
+//! (docs/fabric-contract.md#joining-a-channel).
 //!
 //! ```text
 //! join from block 0, consenter -----------------------------> active consenter
@@ -8,8 +9,8 @@
 //! removed: pending -> gone; may be joined again
 //! a chain that an orderer of Fabric left here ---> as one that is joined from block 0, at start
 //! ```
-//! A join block is durable before the join is answered, and a removal before it begins, so a crash at any step goes on
-//! where it stopped. One change is made at a time; looking waits for none.
+//! A join block is durable before the join is answered, and a removal is noted before it begins, so both resume after a
+//! crash at any step. Changes are serialised; reads do not wait for them.
 
 mod block_policy;
 mod destinations;
@@ -60,11 +61,11 @@ use crate::execution::joined::JoinedChannel;
 /// What a registrar begins with.
 #[derive(Debug)]
 pub struct RegistrarSetup {
-    /// Where everything of this node lies.
+    /// The node's data folder.
     pub data_dir: PathBuf,
     /// The key of our TLS certificate, if it is of a kind that can pin a consenter.
     pub tls_key: Option<Arc<SigningKey>>,
-    /// What we show to orderers that blocks are pulled from; without it they are reached in the clear.
+    /// Our identity towards orderers that blocks are pulled from. Without it they are reached without TLS.
     pub tls: Option<TlsIdentity>,
     /// The channels that clients see.
     pub channels: Channels,
@@ -87,7 +88,7 @@ struct Inner {
     entries: Mutex<BTreeMap<ChannelId, Entry>>,
     /// How long it took at this start to copy what an orderer of Fabric left.
     took_over_in: OnceLock<Duration>,
-    /// Held by whoever changes what is joined.
+    /// Serialises changes of what is joined.
     change: tokio::sync::Mutex<()>,
 }
 
@@ -104,7 +105,7 @@ enum Entry {
         following: Following,
         _task: AbortOnDropHandle<()>,
     },
-    /// Its blocks are here, and it is being taken up in another way than before.
+    /// Its blocks are here, and it is changing its role or its group.
     Changing {
         relation: ConsensusRelation,
         height: u64,
@@ -112,7 +113,7 @@ enum Entry {
     Failed {
         relation: ConsensusRelation,
         height: u64,
-        /// For whoever looks after the node.
+        /// The reason, for the operator.
         why: String,
     },
     Removing,
@@ -128,7 +129,7 @@ struct Following {
 }
 
 impl Registrar {
-    /// Takes up what was joined before: every group once, with all channels of it, then the channels that are followed.
+    /// Resumes what was joined before: each group once, with all its channels, then the followed channels.
     ///
     /// # Errors
     /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
@@ -136,7 +137,7 @@ impl Registrar {
         Self::start_with(setup, GroupLife::default()).await
     }
 
-    /// The same, with what the operator says about the life of groups.
+    /// Like [`Self::start`], with the operator's settings for the life cycle of groups.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -164,7 +165,7 @@ impl Registrar {
         Ok(registrar)
     }
 
-    /// The groups at work.
+    /// The running groups.
     #[must_use]
     pub fn hosting(&self) -> &Hosting {
         &self.0.hosting
@@ -176,7 +177,7 @@ impl Registrar {
         self.0.entries().keys().cloned().collect()
     }
 
-    /// What a channel is here.
+    /// The state of a channel at this node.
     #[must_use]
     pub fn info(&self, id: &ChannelId) -> Option<ChannelInfo> {
         self.0.entries().get(id).map(|entry| entry.info(id, self.0.hosting.collects()))
@@ -208,7 +209,7 @@ impl Registrar {
     /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes.
     ///
     /// # Errors
-    /// [`RemoveError`]; after one of the disk the removal goes on at the next start.
+    /// [`RemoveError`]. After a disk error the removal resumes at the next start.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
         let inner = &self.0;
         let _change = inner.change.lock().await;
@@ -253,7 +254,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Enters a channel whose join block is kept. At the next attempt to follow it another source comes first.
+    /// Enters a channel whose join block is stored. Each `attempt` to follow it begins with another source.
     async fn enter(self: &Arc<Self>, join: JoinBlock, attempt: usize) -> anyhow::Result<()> {
         let ledger = Arc::new(self.open_ledger(join.config.channel_id())?);
         let prepared = self.prepare(join, attempt, ledger)?;
@@ -293,15 +294,15 @@ impl Inner {
         entries.insert(id.clone(), Entry::Failed { relation, height, why });
     }
 
-    /// Lets everything go that works on a channel.
+    /// Stops everything that works on a channel.
     async fn leave(&self, id: &ChannelId, entry: Option<Entry>) {
         drop(entry);
-        // Ends streams, and with them whoever pushes or reads.
+        // Ends its streams, and with them all pushers and readers.
         self.channels.remove(id);
         self.hosting.detach(id).await;
     }
 
-    /// Leaves nothing of a join that failed; blocks that were here before it are not its own.
+    /// Undoes a failed join. A ledger that existed before the join stays.
     async fn undo_join(&self, id: &ChannelId, had_ledger: bool) -> anyhow::Result<()> {
         let entry = self.entries().remove(id);
         self.leave(id, entry).await;
@@ -315,12 +316,12 @@ impl Inner {
 
 /// A channel that this node orders.
 struct Ready {
-    /// The stretch of its chain that is being ordered.
+    /// The span of its chain that is being ordered.
     span: ConsenterSpan,
     group: OrderingGroup,
     membership: Membership,
     ledger: Arc<Ledger>,
-    /// The stretches before it.
+    /// The spans before it.
     former: Vec<ConsenterSpan>,
     /// How clients have seen it so far.
     served: Option<Arc<Channel>>,
@@ -328,7 +329,7 @@ struct Ready {
 
 enum Prepared {
     Consenter(Box<Ready>),
-    /// With the stretches of its chain that this node may have ordered.
+    /// With the spans of its chain that this node may have ordered.
     Follower(Box<Follower>, Vec<ConsenterSpan>),
 }
 

@@ -1,5 +1,7 @@
-//! A chain that comes from outside, block by block, verified as a peer verifies it: number, link, form, data hash, and a
-//! signature set that satisfies BlockValidation under the configuration in force there. Contract, section 8.
+//! Verifies a chain from outside block by block, as a peer does.
+//!
+//! It checks number, link, form, data hash, and a signature set that satisfies BlockValidation under the configuration
+//! in force (docs/fabric-contract.md#onboarding).
 
 use block_store::ledger::{Ledger, LedgerError};
 use bytes::Bytes;
@@ -68,7 +70,7 @@ impl VerifiedChain {
         self.rules.as_ref().map(|rules| &rules.config)
     }
 
-    /// Judges the next block. Block 0 carries no signatures: whoever hands it in has to know that it is the right one.
+    /// Verifies the next block. Block 0 has no signatures, so the caller must know that it is the right one.
     ///
     /// # Errors
     /// What is wrong with it.
@@ -155,7 +157,8 @@ impl Rules {
     }
 }
 
-/// Peers pass over signatures that count for nothing, so a source can add some. Members would hold them against whoever hands them on.
+/// Drops signatures that count for nothing. Peers ignore them, so a source can add some, but members would report the
+/// node that forwards them as misbehaving.
 pub(crate) fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
     let (der, mut signers) = (header.der(), Vec::new());
     slot0.signatures.retain(|signature| {
@@ -165,8 +168,8 @@ pub(crate) fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mu
     slot0
 }
 
-/// What the signatures of a block may take, with all else in its metadata: whoever gives a block can add to that, until the ledger has no room for
-/// its certificate. Those of a hundred consenters with their identities take a fifth of it.
+/// The bound on a block's metadata. A source could otherwise pad it until the ledger has no room for the certificate.
+/// The signatures of a hundred consenters, with their identities, take a fifth of it.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
 fn check_first(block: &Block) -> Result<[u8; 32], String> {
@@ -189,7 +192,8 @@ mod tests {
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
 
-    /// Found by reading: a ledger took such a block and had no room for its certificate, and the node could never become a consenter.
+    /// A ledger that took such a block would have no room for its certificate, and the node could never become a
+    /// consenter.
     #[test]
     fn a_source_cannot_make_a_block_too_large_for_its_certificate() {
         let world = World::new();

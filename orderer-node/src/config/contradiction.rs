@@ -7,8 +7,7 @@ use mod_smart::limits::BATCH_REQUESTS_MAX;
 
 use super::Sockets;
 
-/// A setting that cannot stand beside the others. The text says why; each form of the configuration knows its own name of
-/// the key.
+/// A setting that contradicts another. The text says why; each form of the configuration knows its own name of the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Contradiction {
     #[error("must be at least a millisecond")]

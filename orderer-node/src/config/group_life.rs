@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use blockcutter::Level;
 
-/// What the operator of one node says about the life of its groups.
+/// One node's settings for the life cycle of its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupLife {

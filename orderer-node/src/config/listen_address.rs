@@ -21,9 +21,9 @@ pub struct NotAnAddress;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot find the address of {address}: {why}")]
 pub struct ResolveError {
-    /// What was to be listened on.
+    /// The configured address.
     pub address: ListenAddress,
-    /// Why not.
+    /// The resolver's error.
     pub why: String,
 }
 
@@ -83,7 +83,7 @@ impl FromStr for ListenAddress {
                 number.parse::<Ipv6Addr>().map_err(|_| NotAnAddress)?;
                 Self::new(number, port)
             }
-            // Without brackets nobody can tell where an IPv6 number ends.
+            // Without brackets the end of an IPv6 address is ambiguous.
             None if host.contains(':') => Err(NotAnAddress),
             None => Self::new(host, port),
         }

@@ -1,12 +1,13 @@
-//! Fabric's own configuration: `orderer.yaml` and the `ORDERER_*` variables over it (contract 7.1).
+//! Reads Fabric's `orderer.yaml`, overridden by `ORDERER_*` variables (docs/fabric-contract.md#orderer-settings).
 //!
-//! An operator of a stock orderer starts this node on the files he has. What they say becomes the same [`Resolved`] that
-//! the TOML form gives; what concerns only this implementation stands in one added section, `BFT`. Nothing here reads the
-//! environment of the process, which is an argument, and only [`load`] reads a file.
+//! The operator of a stock orderer can start this node on the existing files. They yield the same [`Resolved`] as the
+//! TOML form; settings of this implementation are in one added section, `BFT`. The environment is an argument and is
+//! never read from the process, and only [`load`] reads a file.
 //!
 //! * Keys are found whatever their case; values are durations, sizes, booleans and lists as Go and Fabric write them.
 //! * A relative path is relative to the folder of the file.
-//! * An unknown key or variable is said once and ignored, an impossible value is an error that names where it stands.
+//! * An unknown key or variable is logged once and ignored, an impossible value is an error that names where it was
+//!   written.
 //! * Known keys that mean nothing here are listed in one line for each reason.
 
 mod cluster;
@@ -33,7 +34,7 @@ use crate::config::Resolved;
 /// A configuration that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded {
-    /// The file.
+    /// The configuration file.
     pub path: PathBuf,
     /// What it and the environment mean.
     pub config: Resolved,

@@ -1,5 +1,6 @@
-//! What the configuration says about the services around ordering: administration, operations, metrics, and the bounds of
-//! gRPC. Plain data; the defaults are Fabric's (contract 7.1).
+//! The settings of the services around ordering: administration, operations, metrics, gRPC.
+//!
+//! They are plain data with Fabric's defaults (docs/fabric-contract.md#orderer-settings).
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ pub use frontend_shim::admission::authentication::Authentication;
 
 use super::{ListenAddress, TlsFiles};
 
-/// A listener for HTTP: administration (contract section 5) or operations (section 6).
+/// An HTTP listener, for docs/fabric-contract.md#participation-api or docs/fabric-contract.md#operations-endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
     /// Where it listens.
@@ -17,13 +18,13 @@ pub struct HttpListener {
     pub tls: Option<TlsFiles>,
 }
 
-/// Who gets the metrics.
+/// Where metrics are published.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum MetricsProvider {
-    /// Nobody.
+    /// Nowhere.
     #[default]
     Disabled,
-    /// Whoever asks the operations listener for `/metrics`.
+    /// At `/metrics` of the operations listener.
     Prometheus,
     /// A statsd server.
     Statsd(Statsd),
@@ -66,7 +67,7 @@ impl Default for Participation {
     }
 }
 
-/// Bounds of the gRPC listener (contract 1.2).
+/// Bounds of the gRPC listener (docs/fabric-contract.md#transport).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrpcLimits {
     /// Bytes in one message from a client.
@@ -75,7 +76,7 @@ pub struct GrpcLimits {
     pub max_send_message_size: usize,
     /// Time in which a connection must have finished its handshake.
     pub connection_timeout: Duration,
-    /// Pings.
+    /// When idle connections are pinged.
     pub keepalive: Keepalive,
 }
 
@@ -120,5 +121,5 @@ impl Default for Throttling {
     }
 }
 
-/// How long before a certificate ends its end is warned of.
+/// How long before a certificate expires the warning begins.
 pub(crate) const CERTIFICATE_EXPIRY_WARNING: Duration = Duration::from_secs(7 * 24 * 60 * 60);

@@ -24,7 +24,7 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read configuration {path}: {source}")]
     Read {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
         /// Why.
         source: std::io::Error,

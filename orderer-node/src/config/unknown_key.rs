@@ -1,5 +1,4 @@
-//! Finds, in what the deserialiser says, the key it does not know, and among the known keys the one that was probably
-//! meant.
+//! Suggests the nearest known key for one that the deserialiser rejects.
 
 /// The unknown key and the nearest known one, if this message complains about an unknown key.
 pub(super) fn find(message: &str) -> Option<(String, Option<String>)> {

@@ -1,4 +1,4 @@
-//! The application behind the total order: hands decisions to the block cutter and its blocks to the signers.
+//! The replicated application: it feeds decisions through the block cutter to the signers.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl Application {
     /// Goes on from this state.
     ///
     /// # Errors
-    /// A ledger holds another block than the state speaks of.
+    /// A ledger holds another block than the state names.
     pub fn new(
         ordering: Ordering,
         channels: JoinedChannels,
@@ -100,12 +100,12 @@ impl Application {
         Ok(application)
     }
 
-    /// Goes on from the state in another snapshot of this group, which may speak of blocks that the ledgers lack. These are fetched from now on, and
-    /// blocks that are cut later wait in the ledgers until they are there. Blocks that are being signed are among the
-    /// missing ones or follow what is stored; either way they find their place.
+    /// Continues from another snapshot of this group, which may name blocks that the ledgers lack. These are fetched
+    /// from now on, and later blocks wait in the ledgers for them. A block that is being signed is either among the
+    /// missing ones or follows what is stored; both cases are handled.
     ///
     /// # Errors
-    /// The bytes are no state, or a ledger holds another block than the state speaks of.
+    /// The bytes are not a state, or a ledger holds another block than the state names.
     pub fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
         self.ordering = self.ordering.successor(snapshot)?;
         self.ahead.on_restored();
@@ -125,7 +125,7 @@ impl Application {
         Ok(())
     }
 
-    /// Brings what surrounds one channel to where the state is.
+    /// Brings one channel's ledger, configuration and flags up to the state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         let Some(stretch) = self.ordering.stretch(id) else { return Ok(()) };
         let tip = tip_of(stretch.tip);
@@ -178,9 +178,9 @@ impl Application {
         Err(Fault::OtherGenesis { channel: id.to_string() })
     }
 
-    /// The group orders another chain under this name than the one that is here. An administrator has joined a false first block; or the
-    /// chain was taken over with blocks that no quorum knew of; or what is on the disk comes from elsewhere. The rest of the group is none the
-    /// worse for it.
+    /// Leaves a channel for which the group orders another chain than ours. An administrator joined a wrong genesis
+    /// block, the chain was taken over with blocks that no quorum knew, or the disk's content comes from elsewhere. The
+    /// rest of the group is not affected.
     fn leave_other_chain(&self, id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {
         refuse_other_chain(id, channel, fault)?;
         self.leave(id);
@@ -228,7 +228,7 @@ impl Application {
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),
-                // A lone member of the first release ordered its own oversized joins, and every release passes them over.
+                // A lone member of the first release ordered its own oversized joins, and every release skips them.
                 Output::Skipped { reason: SkipReason::Malformed(error), .. }
                     if !matches!(error, CommandError::GenesisTooLong { .. }) =>
                 {
@@ -240,11 +240,11 @@ impl Application {
         Ok(())
     }
 
-    /// Executes, apart, what is likely to be decided: blocks that it completes are on their way to frontends when this
-    /// returns, in the channels whose peers believe nobody less than a quorum.
+    /// Executes a batch speculatively, on separate state. When this returns, the blocks that it completes are on their
+    /// way to frontends, for channels whose peers require a quorum's signatures.
     ///
     /// # Errors
-    /// Nobody signs any more.
+    /// The signing task has ended.
     pub async fn deliver_tentatively(&mut self, tentative: &Tentative) -> Result<(), Fault> {
         let blocks = Stage::Cut.within(|| self.ahead.execute(&self.ordering, tentative));
         for block in blocks {
@@ -300,7 +300,7 @@ impl Application {
         self.timers.take_expired(self.clock.now(), &self.ordering)
     }
 
-    /// What to ask the group for, so that it opens the channels joined here that are not open yet.
+    /// The commands that vote to open the joined channels that are not open yet.
     #[must_use]
     pub fn to_open(&self) -> Vec<Command> {
         let channels = self.channels.list();
@@ -308,13 +308,13 @@ impl Application {
         closed.filter_map(|(_, channel)| channel.opening.load().as_deref().cloned()).collect()
     }
 
-    /// By which rules it executes.
+    /// The level of the rules that it executes.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.ordering.level()
     }
 
-    /// What its channels leave over after they have moved.
+    /// The envelopes of its moved channels that are to be resubmitted.
     #[must_use]
     pub(crate) const fn resubmissions(&self) -> &Resubmissions {
         &self.resubmissions
@@ -357,7 +357,7 @@ impl Application {
         }
     }
 
-    /// Requests that name it are judged by it from now on, and so is what clients send here.
+    /// From now on this configuration validates the requests that name it, and what clients send here.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
         self.in_force.set_rules(self.ordering.rules());
         if let Some(channel) = self.channels.get(id) {
@@ -385,7 +385,7 @@ impl Application {
     fn on_skipped(&mut self, channel: Option<&ChannelId>, reason: &SkipReason) {
         let count = match reason {
             SkipReason::Duplicate => &mut self.counts.duplicates,
-            // Asks that come after the last one that was needed are the normal case.
+            // Votes that arrive after the last one needed are normal.
             SkipReason::NotOpenCut(_) | SkipReason::ChannelOpen => return,
             _ => &mut self.counts.skipped,
         };

@@ -1,8 +1,7 @@
 //! The frontend inside a node: with it, one process is a Fabric orderer.
 //!
-//! It is a frontend like any other, with two shortcuts: the session with our own replica runs over memory, and the ledger
-//! is the node's, so nobody sends it the bodies of blocks. And what our replica's mesh knows, that another node is up, it
-//! need not find out.
+//! It is an ordinary frontend with shortcuts. Its session with our own replica runs over memory. It shares the node's
+//! ledger, so it is sent no block bodies. It learns from the replica's mesh when another node is up.
 
 use std::sync::Arc;
 
@@ -79,7 +78,7 @@ impl EmbeddedFrontend {
         self.0.add_channel(channel)
     }
 
-    /// Stops that.
+    /// Stops serving a channel.
     pub fn remove_channel(&self, channel: &ChannelId) {
         self.0.remove_channel(channel);
     }
@@ -100,7 +99,7 @@ impl EmbeddedFrontend {
         self.0.stop().await;
     }
 
-    /// What it has seen.
+    /// Its counters.
     #[must_use]
     pub fn report(&self) -> FrontendCounters {
         self.0.counters()

@@ -37,9 +37,9 @@ use crate::sessions::{SessionHost, SessionTable};
 pub struct GroupSetup {
     /// Our place in it.
     pub me: ReplicaId,
-    /// Its members.
+    /// The group's members and settings.
     pub group: Arc<OrderingGroup>,
-    /// Its limits.
+    /// The limits of the protocol.
     pub limits: Limits,
     /// Checkpoints and the frontends' credentials live below this folder.
     pub dir: PathBuf,
@@ -50,7 +50,7 @@ pub struct GroupSetup {
     /// The channels joined here. Those that are in it already are what recovery needs; later ones come through
     /// [`ReplicaHandle::control`].
     pub channels: JoinedChannels,
-    /// Whom to believe.
+    /// The keys of members and frontends.
     pub keyring: Arc<NodeKeyring>,
     /// By which TLS keys the members are known.
     pub members: Arc<Directory>,
@@ -60,18 +60,18 @@ pub struct GroupSetup {
     pub identity: Arc<SigningIdentity>,
     /// Carries messages, and what happens on it.
     pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
-    /// Where blocks can be had that are missing here.
+    /// The nodes to fetch missing blocks from.
     pub sources: Vec<BlockSource>,
-    /// Checks what clients send.
+    /// Verifies clients' requests.
     pub verify: WorkPool,
-    /// Checks what the other members say. Threads of its own: those that mostly sleep run as soon as they have something to do, however many
-    /// requests wait. A proposal that waits behind them makes a group slower the more it has to do.
+    /// Verifies the other members' messages. It has its own threads, which mostly sleep and so run at once however many
+    /// requests wait. A proposal queued behind requests would slow the group down as load grows.
     pub hear: WorkPool,
-    /// Signs.
+    /// Signs blocks.
     pub sign: WorkPool,
     /// How far frontends are relied on.
     pub verification: Verification,
-    /// Takes what channels leave over that have moved.
+    /// Takes the envelopes of moved channels for resubmission.
     pub left_overs: Resubmissions,
     /// Where faults go.
     pub faults: Faults,
@@ -135,7 +135,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
             None => Ordering::new(view.clone()),
         };
         let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
-        // An even clock: that this node is overloaded is no reason to put off a cut by time.
+        // A steady clock: overload of this node must not delay a cut by timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
         check_ledgers(&application, &view)?;

@@ -28,30 +28,30 @@ pub(super) struct OrderingService {
     pub counts: watch::Sender<ApplicationCounts>,
 }
 
-/// What the administrator wants of a group at work. It has its place in the order of deliveries.
+/// An administrator's instruction to a running group. It is serialised with deliveries.
 #[derive(Debug)]
 pub enum Control {
     /// Take in a channel.
     Join {
-        /// Its name.
+        /// The channel's name.
         id: ChannelId,
-        /// The channel.
+        /// Its ledger and state at this node.
         channel: Arc<JoinedChannel>,
         /// Told when it is in, or why it cannot be.
         done: oneshot::Sender<Result<(), Fault>>,
     },
     /// Let go of a channel.
     Leave {
-        /// Its name.
+        /// The channel's name.
         id: ChannelId,
         /// Told when the group does not touch its ledger any more.
         done: oneshot::Sender<()>,
     },
     /// Give the lead to another replica.
     HandOver {
-        /// To whom.
+        /// The next leader.
         to: ReplicaId,
-        /// Told the regency whose lead is given away, if it is ours to give; else who leads, and which regency.
+        /// Receives the regency that is handed over, if we lead it; otherwise the leader and the current regency.
         done: oneshot::Sender<Result<Regency, (ReplicaId, Regency)>>,
     },
 }

@@ -1,4 +1,4 @@
-//! The channels of one ordering group that this node's administrator has joined. They come and go while the group works.
+//! The channels of one ordering group that are joined at this node. The set changes while the group runs.
 
 mod newest_config;
 
@@ -29,8 +29,8 @@ pub struct JoinedChannel {
     pub opened_at: Tip,
     /// Does its ledger hold blocks that orderers of Fabric made for these consenters?
     pub is_taken_over: bool,
-    /// How to ask the group to open it. None if it must be open by now, because there are blocks that the group made; or as
-    /// long as a node that takes over does not know how far the others have come.
+    /// The command that votes to open it. None if the group has made blocks of it, so that it must be open, or while a
+    /// node that takes over does not know the others' heights yet.
     pub opening: ArcSwapOption<Command>,
     /// Says that the channel takes envelopes.
     pub open: watch::Sender<bool>,
@@ -46,14 +46,14 @@ impl JoinedChannel {
     /// Ends once the channel has been removed from this node.
     pub async fn removed(&self) {
         let mut state = self.served.watch_state();
-        // The sender lives in the channel, so waiting cannot fail before it has come.
+        // The channel owns the sender, so the wait cannot fail.
         let _ = state.wait_for(|state| *state == ChannelState::Closed).await;
     }
 
     /// Waits until the group turns out to order another chain. For ever if the channel is removed first.
     pub async fn refused(&self) {
         let mut refused = self.is_refused.subscribe();
-        // The sender lives in the channel, so waiting cannot fail before it has come.
+        // The channel owns the sender, so the wait cannot fail.
         let _ = refused.wait_for(|is_refused| *is_refused).await;
     }
 
@@ -76,7 +76,7 @@ impl JoinedChannel {
     }
 }
 
-/// The channels of one group that are joined here. Clones share them. Looking takes no lock.
+/// The channels of one group that are joined here. Clones share them. Reading takes no lock.
 #[derive(Clone, Debug, Default)]
 pub struct JoinedChannels(Arc<Shared>);
 
@@ -85,7 +85,7 @@ struct Shared {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<JoinedChannel>>>,
     /// Grows with every change.
     revision: watch::Sender<u64>,
-    // Taken by whoever changes the map.
+    // Serialises changes of the map.
     change: Mutex<()>,
 }
 

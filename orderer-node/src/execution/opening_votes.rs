@@ -1,14 +1,14 @@
-//! When to ask the group for the opening of channels, or for the next level: at once for what is new, ever more rarely for what was asked for.
+//! Schedules the votes to open a channel or to raise the level: at once when new, then with exponential back-off.
 //!
-//! An ask that was made is kept by the replicas until it is ordered. As long as no quorum is there each repeat would wait
-//! beside the first, with all that it says.
+//! The replicas keep a vote until it is ordered. Without a quorum, each repeat would wait beside the first, at its full
+//! size.
 
 use std::time::Duration;
 
 use blockcutter::Command;
 use tokio::time::Instant;
 
-/// What was asked for, and when to look again.
+/// The votes cast last, and when to check again.
 #[derive(Debug)]
 pub(super) struct OpeningVotes {
     asked: Vec<Command>,
@@ -31,7 +31,7 @@ impl OpeningVotes {
         self.due = Instant::now();
     }
 
-    /// What to ask for now, of all that is `wanted`.
+    /// The `wanted` votes that are due now.
     pub(super) fn take_due(&mut self, wanted: impl FnOnce() -> Vec<Command>) -> Vec<Command> {
         let now = Instant::now();
         if now < self.due {

@@ -1,10 +1,11 @@
-//! Envelopes of a channel that has moved, which its old group still orders: they were acknowledged, so each member that goes
-//! along passes them on to the new group.
+//! Resubmits to a moved channel's new group the envelopes that its old group still orders.
 //!
-//! Every one of them does, since nobody can rely on another; what comes more than once is left out there, and what was ordered so long ago that the new
-//! group may have forgotten it is left out here. A checkpoint of the old group waits until what was left over before it is held by enough members of
-//! the new one, so after a crash it comes up again from the journal; or until it is on the disk, if the new group cannot take it (protocol.md,
-//! Succession).
+//! They were acknowledged, so every member that moves along resubmits them; none can rely on another. The new group
+//! drops duplicates. Envelopes that were ordered so long ago that it may have forgotten them are dropped here.
+//!
+//! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
+//! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
+//! (PROTOCOL.md#normal-phase).
 
 mod spool;
 
@@ -24,25 +25,25 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::spool::Spool;
 
-/// Where the members of a group put what is left over. Clones share it.
+/// The sending end of a group's resubmission queue. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Resubmissions {
     queue: mpsc::UnboundedSender<Resubmission>,
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
-    /// What was left over up to this instance was passed on before the group last ended.
+    /// The envelopes up to this instance were resubmitted before the group last ended.
     pub(crate) settled: InstanceId,
 }
 
-/// The other end.
+/// The receiving end of a group's resubmission queue.
 #[derive(Debug)]
 pub struct ResubmissionQueue {
     waiting: mpsc::UnboundedReceiver<Resubmission>,
     passed_on: watch::Sender<u64>,
 }
 
-/// What one command has left over.
+/// The envelopes of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Envelopes {
     channel: ChannelId,
@@ -86,8 +87,8 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
 }
 
 impl Resubmissions {
-    /// Takes envelopes, in their order. What is beyond the bound is not passed on by this node before it starts again; the
-    /// others do it meanwhile.
+    /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart; the others do it
+    /// meanwhile.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
         let bytes: usize = envelopes.iter().map(Bytes::len).sum();
@@ -98,7 +99,7 @@ impl Resubmissions {
                 drop(self.queue.send(Resubmission { what, _room: room }));
             }
             Err(_) => {
-                // What comes later must not be counted in its place.
+                // Later envelopes must not be counted in place of these.
                 self.room.close();
                 tracing::error!(%channel, envelopes = envelopes.len(),
                     "too much was left over by a channel that moved: this node does not pass it on before it starts again");
@@ -126,7 +127,7 @@ impl Resubmissions {
     }
 }
 
-/// Passes on what `group` leaves over, until the group ends. What that takes long for waits on the disk.
+/// Resubmits the envelopes of `group` until it ends. Those that take long are spooled to disk.
 pub async fn pass_on(
     queue: ResubmissionQueue,
     group: GroupId,
@@ -156,7 +157,7 @@ async fn resubmit_or_spool(
 ) {
     let Resubmission { what, _room } = resubmission;
     let mut attempt = Attempt::new(what);
-    // What comes behind something that waits has no better prospects.
+    // If earlier envelopes of the channel are spooled, these would fail too.
     let mut is_hopeful = !spool.waiting().contains_key(&attempt.what.channel);
     loop {
         if is_hopeful && attempt.pass_on(spool.after, group, destinations).await {
@@ -177,9 +178,9 @@ async fn resubmit_or_spool(
     }
 }
 
-/// Passes on what is on the disk. Never ends.
+/// Resubmits what is spooled. Never ends.
 async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
-    // Of each channel that does not get on, what is left of its first file; the other channels are not to wait for it.
+    // For each stuck channel, the rest of its first file. The other channels must not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
     loop {
         let Some((number, channel)) = spool.oldest(&stuck) else {
@@ -224,7 +225,7 @@ async fn on_disk<T: Default + Send + 'static>(
 /// Something on its way to the new group.
 struct Attempt {
     what: Envelopes,
-    /// Nobody has looked yet whether the others have passed it on.
+    /// Not yet checked against what the others have resubmitted.
     is_new: bool,
 }
 
@@ -233,7 +234,7 @@ impl Attempt {
         Self { what, is_new: true }
     }
 
-    /// Goes on for so long at most, but for the look into the chain, which takes as long as it takes. Says whether nothing is left to do.
+    /// Tries for at most `limit`, not counting the search of the chain. Returns whether nothing is left to do.
     async fn pass_on(&mut self, limit: Duration, group: GroupId, destinations: &impl Destinations) -> bool {
         let Envelopes { channel, sequence, envelopes } = &mut self.what;
         let mut until = Instant::now() + limit;
@@ -244,7 +245,7 @@ impl Attempt {
                 Err(_) => return false,
             };
             if self.is_new {
-                // Others passed it on long ago if this node was away, or starts once more.
+                // If this node was away or has restarted, others resubmitted them long ago.
                 *envelopes = destinations.not_ordered(channel, group, std::mem::take(envelopes)).await;
                 self.is_new = false;
                 until = Instant::now() + limit;
@@ -287,18 +288,19 @@ async fn submit_all(way: &dyn Submit, channel: &ChannelId, sequence: u64, envelo
     again
 }
 
-/// Bytes of envelopes that may be waiting to be passed on.
+/// Bytes of envelopes that may wait for resubmission.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 
-/// Commands whose envelopes are passed on side by side.
+/// Commands whose envelopes are resubmitted concurrently.
 const AT_ONCE_MAX: usize = 16;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a new group may take before what was left over waits on the disk, and how often it is tried from there.
+/// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
 pub const KEPT_AFTER: Duration = Duration::from_secs(10);
 
-/// How long something is kept of a channel that this node does not order: it may do so again, and the others pass it on meanwhile.
+/// How long the spool keeps envelopes of a channel that this node does not order. It may order the channel again, and
+/// the others resubmit them meanwhile.
 const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]

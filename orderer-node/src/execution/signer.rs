@@ -1,7 +1,8 @@
-//! Signing of blocks: in parallel, and stored in order once they are decided.
+//! Signs blocks in parallel on their way to the ledger.
 //!
-//! Blocks of a channel leave the cutter in order, are signed by a pool in any order, and reach the ledger in order again.
-//! What a signature covers is a function of the decided sequence and the signer's header alone (contract 3.3).
+//! Blocks of a channel leave the cutter in order, are signed by a pool in any order, and reach the ledger in order
+//! again. What a signature covers is a function of the decided sequence and the signer's header alone
+//! (docs/fabric-contract.md#block-signatures).
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ pub struct SigningJob {
     pub block: CutBlock,
     /// Where it goes, and how it is signed.
     pub channel: Arc<JoinedChannel>,
-    /// Is it decided? What is not goes to frontends and to no ledger.
+    /// Is it decided? A tentative block goes to frontends but not to the ledger.
     pub finality: Finality,
 }
 
@@ -116,8 +117,8 @@ impl BlockSigner {
     }
 }
 
-/// Signs and stores until nobody sends blocks any more. A block that cannot be signed or stored is a fault of this node:
-/// its ledger must not have a hole, so the node stops.
+/// Signs and stores until the job queue is closed. A block that cannot be signed or stored is a fault of this node: its
+/// ledger must not have a hole, so the node stops.
 pub async fn run(jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool: WorkPool, faults: Faults) {
     let mut signed = ReceiverStream::new(jobs)
         .map(|job| {

@@ -1,4 +1,4 @@
-//! Where blocks may be signed before they are decided (WHEAT, thesis 5.3.2).
+//! Decides on which channels blocks may be signed before they are decided (WHEAT, thesis 5.3.2).
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::View;
 
-/// In which channels blocks may be signed before they are decided: where peers believe nobody less than a quorum. Looked at
-/// once for each configuration.
+/// Caches, per configuration, whether peers require a quorum's signatures. Only then may blocks be signed before they
+/// are decided.
 #[derive(Debug, Default)]
 pub struct Permissions(BTreeMap<ChannelId, (u64, bool)>);
 

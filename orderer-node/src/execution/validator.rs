@@ -1,7 +1,7 @@
-//! Judges the bodies of requests by the configurations in force at this node, ahead of the replica.
+//! Validates request bodies under the configurations in force, before they reach the replica.
 //!
-//! The application says which these are whenever one changes. A body that names a later one waits for it, within bounds
-//! that whoever sent the body has to share with nobody but itself.
+//! The application publishes each change of configuration. A body that names a later configuration waits for it, within
+//! bounds that apply to its sender alone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,14 @@ use replica_host::stages::Stage;
 use replica_host::{Rejection, Validator};
 use tokio::sync::watch;
 
-/// Tells judges which configurations are in force.
+/// Tells validators which configurations are in force.
 #[derive(Clone, Debug)]
 pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
     configurations: watch::Sender<Arc<Configurations>>,
 }
 
-/// Judges bodies. Clones share what they know.
+/// Validates request bodies. Clones share their configurations.
 #[derive(Clone, Debug)]
 pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
@@ -33,7 +33,7 @@ pub struct BodyValidator {
 }
 
 impl BodyValidator {
-    /// A judge that knows of no configuration yet, and who is to tell it.
+    /// A validator without configurations, and the handle that supplies them.
     #[must_use]
     pub fn new(verification: Verification) -> (InForce, Self) {
         let in_force = InForce { rules: watch::Sender::default(), configurations: watch::Sender::default() };
@@ -41,7 +41,7 @@ impl BodyValidator {
         (in_force, Self { rules, configurations, members: None, verification })
     }
 
-    /// One that lets the level be raised when these consent.
+    /// Accepts a raise of the level if these members consent.
     pub(crate) fn among(self, members: Members) -> Self {
         Self { members: Some(Arc::new(members)), ..self }
     }
@@ -128,7 +128,7 @@ impl InForce {
     }
 }
 
-/// Longer than a node that takes part is behind another.
+/// Longer than one active node lags behind another.
 const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
         let (in_force, validator) = BodyValidator::new(Verification::Full);
         in_force.set(configurations());
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
-        // The signature stands last.
+        // The signature is the last field.
         let mut forged = ENVELOPE.to_vec();
         *forged.last_mut().unwrap() ^= 1;
         let forged = body_of(&channel, forged.into());

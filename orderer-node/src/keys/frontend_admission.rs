@@ -1,11 +1,11 @@
-//! Whose frontends may have sessions with this node.
+//! Decides which frontends may have sessions with this node.
 //!
-//! Those of the group's members, known by the TLS keys that the channels' configurations name, as on the mesh: whatever has
-//! become of the certificate around its key, a member has clients. And those whose certificate a TLS authority of an orderer
-//! organisation has issued, until it ends.
+//! A member's frontends are admitted by the TLS keys that the channels' configurations name, as on the mesh, whatever
+//! the state of the certificate around the key. Other frontends need an unexpired certificate from a TLS authority of
+//! an orderer organisation.
 //!
-//! This is asked when a session begins. It decides nothing about what a frontend has sealed: clocks and configurations differ
-//! from node to node, and what one node holds the others must be able to verify.
+//! Admission is checked when a session begins. It does not affect sealed requests: clocks and configurations differ
+//! between nodes, and every node must be able to verify what another holds.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,11 +19,11 @@ use replica_host::tls::Spki;
 
 /// Why a frontend is not admitted.
 ///
-/// Nobody is turned away because there are many frontends, or because somebody else has named the same one:
-/// [`AdmitError::Full`] is said of hearsay alone, [`AdmitError::Name`] and [`AdmitError::Taken`] are never said.
+/// No frontend is refused because there are many, or because another certificate has named it. [`AdmitError::Full`]
+/// applies only to relayed credentials; [`AdmitError::Name`] and [`AdmitError::Taken`] never occur.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
-    /// The credential does not hold together.
+    /// The credential does not verify.
     #[error(transparent)]
     Credential(#[from] KeyError),
     /// Its certificate does not parse as Fabric reads certificates.
@@ -38,7 +38,7 @@ pub enum AdmitError {
     /// The frontend's key is not a key.
     #[error("frontend {0} is named by bytes that are no Ed25519 key")]
     Name(FrontendId),
-    /// Others only say that there is such a frontend, and there is no room for it.
+    /// Another node relayed the credential, and the table is full.
     #[error("too many frontends to take another on hearsay")]
     Full,
     /// Another certificate has already vouched for this frontend.
@@ -55,7 +55,7 @@ pub(super) struct FrontendAdmission {
 }
 
 impl FrontendAdmission {
-    /// A door for frontends whose certificates these organisations have issued.
+    /// Admits frontends whose certificates these organisations have issued.
     pub(super) fn new(group: GroupId, authorities: Vec<Msp>) -> Self {
         Self { group, authorities: ArcSwap::from_pointee(authorities), members: None }
     }

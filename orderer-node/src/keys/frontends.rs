@@ -1,13 +1,14 @@
-//! The frontends that this node tells the others of, and remembers when it starts again.
+//! The table of frontends that this node announces to the others, across restarts.
 //!
-//! Nothing that this node believes depends on it. Nodes of earlier versions believe a frontend only once it has come to them
-//! or was introduced by another, and together with them a request is ordered only if they believe it too.
+//! This node's own verification does not depend on it. Nodes of earlier versions accept a frontend only after it has
+//! connected to them or was introduced by another node, and a group with such nodes orders a request only if they
+//! accept it too.
 //!
-//! A frontend is entered under the certificate that vouches for it. Anybody with a certificate can name any frontend, so
-//! several may vouch for one, and none takes the place of another. The table is bounded twice. One certificate has few
-//! frontends, because a frontend makes a new key at every start: the one that came first gives way. And there is a bound on
-//! all: whose certificate has most of them gives one up. Nobody gives way to a frontend that has not come itself: what others
-//! remember must not displace who is here.
+//! A frontend is entered under the certificate that vouches for it. Any certificate can name any frontend, so several
+//! may vouch for one, and none replaces another. The table has two bounds. Each certificate has few entries, because a
+//! frontend makes a new key at every start; the oldest is evicted. When the whole table is full, the certificate with
+//! the most entries loses one. A relayed credential evicts nothing: what others remember must not displace a connected
+//! frontend.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,14 +27,13 @@ pub const FRONTENDS_MAX: usize = 1024;
 /// still have to order what was acknowledged to an earlier one: this is how many starts in a row may leave requests behind.
 pub const FRONTENDS_PER_CERTIFICATE_MAX: usize = 64;
 
-/// The table.
 #[derive(Default)]
 pub(super) struct Frontends(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
     known: BTreeMap<Name, Known>,
-    /// Counts arrivals: the clock by which it is told who came first.
+    /// Counts arrivals, as a logical clock for eviction.
     arrivals: u64,
 }
 
@@ -47,7 +47,7 @@ struct Known {
 }
 
 impl Frontends {
-    /// Enters a frontend that has come itself. Says whether it is new.
+    /// Enters a frontend that has connected. Returns whether it is new.
     pub(super) fn enter(&self, credential: &Credential, owner: Spki) -> bool {
         let mut table = self.lock();
         if !table.known.contains_key(&(credential.frontend, owner.clone())) {
@@ -56,13 +56,13 @@ impl Frontends {
         table.insert(credential, owner)
     }
 
-    /// Enters a frontend that others speak of. Says whether it is new.
+    /// Enters a frontend that another node has relayed. Returns whether it is new.
     pub(super) fn enter_relayed(&self, credential: &Credential, owner: Spki) -> Result<bool, AdmitError> {
         let mut table = self.lock();
         Ok(table.has_place(credential.frontend, &owner)? && table.insert(credential, owner))
     }
 
-    /// Is there a place for a frontend that others speak of? `false` says that it has one.
+    /// Is there room for a relayed frontend? `false` means that it is entered already.
     pub(super) fn has_place(&self, frontend: FrontendId, owner: &Spki) -> Result<bool, AdmitError> {
         self.lock().has_place(frontend, owner)
     }
@@ -167,7 +167,7 @@ mod tests {
         assert!(enter(&frontends, 1, 1) && enter(&frontends, 1, 2));
         assert!(!enter(&frontends, 1, 1) && !enter(&frontends, 1, 2), "known");
         assert_eq!(known(&frontends), [id(1), id(1)]);
-        // Whoever vouches for many others as well gives up its own word for the first, and nobody else's.
+        // A certificate that vouches for many others loses only its own entry for the first.
         for frontend in 0..FRONTENDS_PER_CERTIFICATE_MAX {
             enter(&frontends, 100 + frontend, 2);
         }

@@ -1,14 +1,14 @@
 //! The keys that one replica accepts: the members' vote keys, and the frontends that are admitted.
 //!
-//! A frontend's name is its public key, so what it has sealed verifies by what it carries: at every replica alike, whatever the
-//! clock, the configuration or the memory of any of them. Replicas that differed in this would wait for bodies that some of them
-//! never take. Who may bring requests is asked at the session's door alone ([`NodeKeyring::admit`]).
+//! A frontend's name is its public key, so a sealed request verifies by its own content: the same at every replica,
+//! whatever its clock, configuration or memory. Replicas that differed here would wait for bodies that some of them
+//! never accept. Permission to submit is checked only when a session begins ([`NodeKeyring::admit`]).
 //!
-//! So a seal says who sent a body, not that somebody let the sender in: a member of the group can pass on bodies of frontends
-//! that it has made up. It always could have had as many frontends as it likes, for its own certificate vouches for them. What a
-//! body holds is judged by every node for itself ([`crate::execution::validator`]), the signatures of clients included. With
-//! `verification = "frontends"` nobody looks at these behind the frontend: then all that is ordered is as true as the least
-//! honest frontend *or member*, and one of either can have envelopes ordered that no client has signed.
+//! So a seal proves the sender of a body, not that the sender was admitted: a member can forward bodies of frontends
+//! that it invented. That gains it nothing, because its own certificate can vouch for any number of frontends. Every
+//! node validates the content of a body itself ([`crate::execution::validator`]), including clients' signatures. With
+//! `verification = "frontends"` only the frontend checks these, so any one malicious frontend *or member* can have
+//! envelopes ordered that no client signed.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use super::frontend_admission::{self, AdmitError, FrontendAdmission};
 use super::frontends::Frontends;
 use super::levels::Levels;
 
-/// Whom one replica believes.
+/// The keys that one replica accepts.
 pub struct NodeKeyring {
     vote_keys: Arc<VoteKeys>,
     admission: FrontendAdmission,
@@ -54,7 +54,7 @@ impl NodeKeyring {
         }
     }
 
-    /// Admits the frontends of the group's members too, who are known by the TLS keys that this says.
+    /// Also admits the frontends of the group's members, by the TLS keys in this directory.
     #[must_use]
     pub fn with_members(mut self, members: Arc<Directory>) -> Self {
         self.admission.know_members(members);
@@ -72,8 +72,8 @@ impl NodeKeyring {
         &self.levels
     }
 
-    /// Lets a frontend in that has come itself, and from now on tells others of it. Says whether it is new. To be asked at the
-    /// beginning of each session. Several certificates may vouch for one frontend; each is let in for itself.
+    /// Admits a frontend that has connected, and announces it from now on. Returns whether it is new. Call it at the
+    /// start of each session. Several certificates may vouch for one frontend; each is admitted separately.
     ///
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
@@ -89,13 +89,13 @@ impl NodeKeyring {
         self.admission.is_member(key)
     }
 
-    /// Would a frontend with this certificate be let in, though its owner is no member? Whether it has the key was found out before.
+    /// Would a non-member's frontend with this certificate be admitted? The caller has verified possession of the key.
     #[must_use]
     pub fn admits(&self, certificate: &CertificateDer<'_>) -> bool {
         self.admission.verify_certificate(certificate).is_ok()
     }
 
-    /// Tells others of a frontend that another replica speaks of, if there is room for it.
+    /// Announces a frontend that another replica has relayed, if there is room for it.
     ///
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
@@ -103,7 +103,7 @@ impl NodeKeyring {
         self.enter_relayed(credential, || self.admission.verify(credential))
     }
 
-    /// The same for a frontend that this node has told of before it was started again: its certificate was judged then.
+    /// The same for a frontend that this node announced before a restart. Its certificate was verified then.
     ///
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
@@ -117,7 +117,7 @@ impl NodeKeyring {
         verify: impl FnOnce() -> Result<(), AdmitError>,
     ) -> Result<bool, AdmitError> {
         let owner = frontend_admission::owner(credential)?;
-        // Asked first, because judging costs two signatures.
+        // Checked first, because verifying costs two signatures.
         if !self.frontends.has_place(credential.frontend, &owner)? {
             return Ok(false);
         }
@@ -127,18 +127,18 @@ impl NodeKeyring {
     }
 
     /// Replaces the orderer organisations, after a change of the channel configuration. Frontends of organisations that
-    /// are gone are not let in any more; what they have sealed is still believed.
+    /// are gone are not admitted any more; their sealed requests stay valid.
     pub fn trust(&self, authorities: Vec<Msp>) {
         self.admission.trust(authorities);
     }
 
-    /// The credentials of the frontends that others are told of.
+    /// The credentials of the announced frontends.
     #[must_use]
     pub fn credentials(&self) -> Vec<Credential> {
         self.frontends.credentials()
     }
 
-    /// Tells of every change of what [`NodeKeyring::credentials`] gives.
+    /// Signals every change of [`NodeKeyring::credentials`].
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()

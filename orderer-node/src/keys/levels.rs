@@ -1,4 +1,4 @@
-//! What the members of a group have said about levels ([`blockcutter::level`]): which they can execute, and to which their operators consent.
+//! The levels ([`blockcutter::level`]) that the members of a group have announced.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
-/// What one member says.
+/// One member's announcement: which levels it can execute, and to which its operator consents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LevelNotice {
     /// The last level that its release can execute.
@@ -26,7 +26,7 @@ pub(crate) struct LevelNotice {
 }
 
 impl LevelNotice {
-    /// Of a member whose operator has set the first level, and that has inherited the second.
+    /// The notice of a member whose operator has configured `set`, and that has inherited `inherited`.
     pub(crate) fn inheriting(
         group: GroupId,
         me: ReplicaId,
@@ -55,7 +55,8 @@ impl LevelNotice {
         writer.finish()
     }
 
-    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are passed over. Keeps nothing of the frame's memory.
+    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are ignored. Keeps
+    /// nothing of the frame's memory.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let highest = Level(reader.u16()?);
@@ -69,7 +70,7 @@ impl LevelNotice {
     }
 }
 
-/// The last word of each member. None of one that was never linked, or runs the first release.
+/// The latest notice of each member. None for one that was never linked or runs the first release.
 #[derive(Debug)]
 pub(crate) struct Levels {
     members: Members,
@@ -90,7 +91,7 @@ impl Levels {
         &self.members
     }
 
-    /// Notes what a member says, without the consents that it has not signed.
+    /// Records a member's notice, without the consents whose signatures do not verify.
     pub(crate) fn record(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
         if let Some(LevelNotice { highest, consents, .. }) = &mut notice {
             let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
@@ -105,7 +106,7 @@ impl Levels {
         self.notices().get(member.index())?.clone()
     }
 
-    /// Notes which release a member runs, or that nobody knows any more.
+    /// Records which release a member runs, or that this is unknown again.
     pub(crate) fn record_release(&self, member: ReplicaId, notice: Option<Notice>) {
         let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
         releases.remove(&member);

@@ -35,7 +35,7 @@ pub(super) async fn serve_clients(
     }
 }
 
-/// Where frontends in other processes come in, and readers of blocks.
+/// The acceptor of external frontends and of block readers.
 pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let classify = move |certificate: &CertificateDer<'static>| {
         priority::of_certificate(&registrar.hosting().session_hosts(), certificate)
@@ -45,7 +45,7 @@ pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiv
 
 /// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.
 pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
-    // What strangers do must not hide what those do whom the operator knows.
+    // Log lines about unknown peers must not crowd out those about known ones.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
     while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };

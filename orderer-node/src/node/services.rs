@@ -18,7 +18,7 @@ use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
 use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, version};
 
-/// Names what is asked for and cannot be had.
+/// Warns of settings that cannot be honoured.
 pub(super) fn warn_of_ignored_settings(config: &Resolved) {
     let sizes = [
         ("General.MaxRecvMsgSize", config.grpc.max_recv_message_size),
@@ -62,7 +62,7 @@ pub(super) async fn administer(
     Ok(())
 }
 
-/// What tells how this node is.
+/// The source of this node's status snapshots.
 pub(super) fn observer(
     config: &Resolved,
     status: NodeStatus,
@@ -85,7 +85,7 @@ pub(super) fn observer(
     Ok(Arc::new(NodeObserver::new(Arc::new(status), Some(administration), surroundings)))
 }
 
-/// Certificates that end soon, or have ended, are named at each start; the metrics tell it all the time.
+/// Logs certificates that have expired or soon will. The metrics show this continuously.
 fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     for WatchedCertificate { name, not_after_unix_s } in certificates {

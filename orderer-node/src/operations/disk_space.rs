@@ -1,5 +1,7 @@
-//! A disk that fills up. While there is still room to end well, the node takes no more envelopes; when there is none left, it ends, waits
-//! for room, and begins again by itself.
+//! Handles a disk that fills up.
+//!
+//! While there is still room for a clean stop, the node refuses envelopes. When none is left it ends, waits for room,
+//! and restarts by itself. "The least" below is the minimum of free space.
 //!
 //! ```text
 //! plenty --- below the least ---> no envelopes of clients --- half of that ---> none of other frontends --- none left ---> ended, waiting
@@ -31,7 +33,7 @@ impl Disks {
         Self([Some(config.data_dir.clone()), config.journal_dir.clone()].into_iter().flatten().collect())
     }
 
-    /// Closes the door to envelopes as long as a disk is nearly full. Never ends.
+    /// Refuses envelopes while a disk is nearly full. Never ends.
     pub async fn watch(self, room: Room) {
         loop {
             let factor = if room.lack().is_some() { REOPENED_AT } else { CLOSED_AT };
@@ -52,7 +54,8 @@ impl Disks {
         }
     }
 
-    /// Waits until there is room to begin with; more of it after an end for want of room, or the next would follow at once.
+    /// Waits for enough room to start. After a stop on a full disk it needs more, or the next stop would follow at
+    /// once.
     pub async fn wait_for_room(&self) {
         let quarters = if std::env::var_os(ENDED_FULL).is_some() { CLOSED_AT } else { STARTED_AT };
         let mut turns = 0_u64;
@@ -65,14 +68,14 @@ impl Disks {
         }
     }
 
-    /// Begins again as a new process in the place of this one, if that is of use. Returns if not.
+    /// Replaces this process with a new one, if a restart helps. Otherwise returns.
     ///
-    /// That is so after it ended for want of room, if it can see when there is some: a quota, or a limit on the size of files, is nothing to
-    /// wait for. And it is when a replica has forgotten what it said, for the next start sees to that.
+    /// It helps after a full disk, because the node can see when there is room again; a quota or a file size limit
+    /// cannot be waited out. It also helps when a replica has lost its own votes, because the next start repairs that.
     pub fn begin_again_after(&self, error: &anyhow::Error) {
         let ended_full = is_lack_of_room(error);
         let has_forgotten = matches!(error.downcast_ref::<Fault>(), Some(Fault::Host(HostFault::Forgotten(_))));
-        // What the last write gave back does not count as room.
+        // Space that the failed write released does not count.
         let has_reason = has_forgotten || ended_full && self.lack(CLOSED_AT).is_some();
         if !has_reason {
             return;
@@ -93,7 +96,7 @@ impl Disks {
         tracing::error!(%error, "this node cannot begin again by itself");
     }
 
-    /// What is missing on the first disk that has less than so many quarters of the least.
+    /// The shortfall on the first disk with less than `quarters` quarters of the minimum free.
     fn lack(&self, quarters: u64) -> Option<String> {
         self.0.iter().find_map(|dir| {
             let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(existing(dir))?;
@@ -120,14 +123,15 @@ fn existing(dir: &Path) -> &Path {
     dir.ancestors().find(|dir| dir.exists()).unwrap_or(dir)
 }
 
-/// What the envelopes in hand, their blocks and two checkpoints take, and no more than a small part of a small disk.
+/// The minimum of free space: room for the pending envelopes, their blocks and two checkpoints, but only a small part
+/// of a small disk.
 fn least(total_bytes: u64) -> u64 {
     (total_bytes / 20).min(512 * MIB)
 }
 
 const MIB: u64 = 1024 * 1024;
 
-/// In quarters of the least.
+/// In quarters of the minimum.
 const CLOSED_AT: u64 = 4;
 const REOPENED_AT: u64 = 5;
 const SHUT_AT: u64 = 2;
@@ -138,7 +142,7 @@ const ENDED_FULL: &str = "BFT_ORDERER_ENDED_FULL";
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One line in so many turns while the node waits.
+/// While the node waits, it logs one line in this many checks.
 const SAID_EVERY: u64 = 60;
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! The operator of a node gives the lead to another one: asked on the Unix socket, ordered like any request, done by the
-//! synchronization phase (PROTOCOL.md, Hand-over).
+//! The operator's command to hand the leadership to another node.
+//!
+//! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
+//! (PROTOCOL.md#quorums-quorumrs).
 //!
 //! `POST /hand-over/ID` names a consenter. It answers 200 when every group at work here of which that is a member was
 //! asked, and 409 with the reason when one was not: only the node that leads can ask.
@@ -16,7 +18,7 @@ use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::hosted::Control;
 use crate::operations::status::OrderingReport;
 
-/// Why nobody was asked.
+/// Why no hand-over was requested.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// No group at work here has such a member.

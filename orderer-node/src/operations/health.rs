@@ -1,8 +1,9 @@
-//! Is the process well, and is it of use? Two questions: an orchestrator restarts what is not well, and sends no clients to
-//! what is not ready.
+//! The health and readiness checks.
 //!
-//! Only what a restart may cure makes a node unhealthy. A quorum that is missing, or a disk that is full, does not get better
-//! by it, so these make it unready.
+//! An orchestrator restarts an unhealthy node, and sends no clients to one that is not ready.
+//!
+//! Only what a restart may cure makes a node unhealthy. A quorum that is missing, or a disk that is full, does not get
+//! better by it, so these make it unready.
 
 use std::collections::BTreeSet;
 
@@ -12,23 +13,23 @@ use super::Snapshot;
 use crate::channels::participation::ChannelStatus;
 use crate::operations::status::{GroupReport, OrderingReport};
 
-/// A part of the node that is not well.
+/// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FailedCheck {
-    /// Which part.
+    /// The part of the node that failed.
     pub component: String,
     /// What is the matter.
     pub reason: String,
 }
 
-/// A part of the node and whether it is of use.
+/// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
     /// Which part: `disk`, `group ...` or `channel ...`.
     pub component: String,
-    /// Is it?
+    /// Is it ready?
     pub ready: bool,
-    /// Why not.
+    /// Why it is not ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<String>,
 }
@@ -55,7 +56,7 @@ pub fn health(snapshot: &Snapshot) -> Vec<FailedCheck> {
     errored.chain(stopped).collect()
 }
 
-/// Each part of the node, whether it is of use, and if not why.
+/// The readiness of each part of the node, with reasons.
 #[must_use]
 pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
     let disk = Component::new("disk".to_owned(), disk_reasons(snapshot));
@@ -138,7 +139,7 @@ fn channel_reasons(snapshot: &Snapshot, name: &str) -> Vec<String> {
     let is_ordered_here =
         info.is_none_or(|info| info.relation == crate::channels::participation::ConsensusRelation::Consenter);
     match served.map(|channel| channel.state.as_str()) {
-        // A follower takes no envelopes, and is of use all the same.
+        // A follower takes no envelopes but is ready.
         Some("opening") if is_ordered_here && reasons.is_empty() => {
             reasons.push("it is not open: too few of its consenters have joined it".to_owned());
         }

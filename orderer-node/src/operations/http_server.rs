@@ -1,8 +1,8 @@
-//! A small HTTP/1.1 server: the channel participation API and the operations endpoint are served by it (contract 5 and 6).
+//! A small HTTP/1.1 server for the channel participation API and the operations endpoint.
 //!
-//! It knows nothing of what is served: an [`axum::Router`] answers, and finds in each request who asks ([`Visitor`]). What
-//! it sees to is that nobody can use up the node by connecting to it: connections are bounded in number, a request must
-//! arrive within [`HttpLimits::read_time_max`], and its answer must be taken within [`HttpLimits::write_time_max`].
+//! An [`axum::Router`] answers the requests, and finds the client in each ([`Visitor`]). The server keeps clients from
+//! exhausting the node: connections are bounded in number, a request must arrive within [`HttpLimits::read_time_max`],
+//! and its answer must be read within [`HttpLimits::write_time_max`].
 
 mod body;
 mod client_auth;
@@ -30,9 +30,9 @@ pub use self::tls::HttpTls;
 /// Bounds of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// Connections that may be open at once; who comes then waits.
+    /// Connections that may be open at once. Further clients wait.
     pub connections_max: usize,
-    /// How long the head of a request may take to arrive, or the next request on a connection that stands.
+    /// How long the head of a request may take to arrive, or the next request on an open connection.
     pub read_time_max: Duration,
     /// How long a request may take from its head to the end of its answer.
     pub write_time_max: Duration,
@@ -51,7 +51,7 @@ impl Default for HttpLimits {
     }
 }
 
-/// How long a request may take to arrive (contract 5).
+/// How long a request may take to arrive (docs/fabric-contract.md#participation-api).
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Why a server cannot start.
@@ -62,7 +62,7 @@ pub enum HttpServerError {
     Listen {
         /// As it was written.
         address: String,
-        /// Why not.
+        /// The system's error.
         source: io::Error,
     },
     /// Its certificates.
@@ -154,7 +154,7 @@ async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     loop {
         match descriptors::admit(tcp.accept().await) {
             Ok((stream, peer)) => return Some((slot, stream, peer)),
-            // It died in the queue, which concerns nobody.
+            // The connection was aborted in the backlog, which is harmless.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept HTTP connections");
@@ -164,5 +164,5 @@ async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     }
 }
 
-/// Without file descriptors the only cure is time.
+/// Only waiting helps when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

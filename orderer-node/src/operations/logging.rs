@@ -63,7 +63,8 @@ pub enum LoggingError {
     Twice,
 }
 
-/// Starts the log of this process: everything that any crate says, as far as `spec` lets it through, goes to standard error.
+/// Starts the log of this process: everything that any crate logs, as far as `spec` lets it through, goes to standard
+/// error.
 ///
 /// # Errors
 /// One of the texts is wrong, or the process has a log already.

@@ -1,4 +1,4 @@
-//! The paths, who may ask for them, and the answers.
+//! The handlers of the operations endpoint's paths.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -111,7 +111,7 @@ async fn on_status(State(operations): State<Operations>) -> Response {
     uncached(Json(page::told(operations.observed.snapshot())))
 }
 
-/// One file without anything from elsewhere, and the browser is told that there is to be nothing.
+/// One self-contained file. The content security policy forbids loading anything else.
 async fn on_page() -> Response {
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
     uncached(([("content-security-policy", policy)], Html(page::PAGE)))

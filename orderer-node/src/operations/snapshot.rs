@@ -1,4 +1,4 @@
-//! What the endpoint tells from: the node's report, its channels, its certificates, its disk.
+//! A snapshot of the node, from which the operations endpoint answers.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,15 +17,15 @@ use crate::operations::status::{NodeReport, NodeStatus};
 /// A node at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// When.
+    /// When it was taken.
     pub time: SystemTime,
     /// When the node started.
     pub started: SystemTime,
-    /// What it tells about itself.
+    /// The node's status report.
     pub node: NodeReport,
     /// What its channels are to it. Labels of channels come from here and from the report only, never from clients.
     pub channels: Vec<ChannelInfo>,
-    /// Why some of them are of no use.
+    /// Why channels have failed.
     pub failures: BTreeMap<ChannelId, String>,
     /// Its own certificates.
     pub certificates: Vec<WatchedCertificate>,
@@ -37,7 +37,7 @@ pub struct Snapshot {
     pub journal_disk: Option<DiskSpace>,
     /// What the process takes of the machine, if the system tells.
     pub process: Option<ProcessFigures>,
-    /// What its log has come to.
+    /// The counts of its log entries.
     pub log: LogCounts,
     /// The node is not ready with less than so many bytes free.
     pub disk_free_min_bytes: u64,
@@ -55,7 +55,7 @@ pub struct WatchedCertificate {
 /// A certificate in the configuration of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsenterCertificate {
-    /// The channel.
+    /// The channel's name.
     pub channel: String,
     /// The consenter's id.
     pub consenter: u32,
@@ -106,9 +106,9 @@ impl ProcessFigures {
     }
 }
 
-/// Whoever can be asked for snapshots.
+/// A source of snapshots.
 pub trait Observed: Send + Sync + 'static {
-    /// How it is now.
+    /// Takes a snapshot now.
     fn snapshot(&self) -> Snapshot;
 }
 
@@ -224,7 +224,7 @@ impl Observed for NodeObserver {
             disk: self.surroundings.disk(),
             journal_disk: self.surroundings.journal_disk(),
             process: ProcessFigures::own(),
-            // Whoever has the log adds them.
+            // The owner of the log fills these in.
             log: LogCounts::default(),
             disk_free_min_bytes: self.surroundings.disk_free_min_bytes,
         }

@@ -1,8 +1,8 @@
 //! Metrics sent to a StatsD server, under Fabric's names: `ledger.blockchain_height.mychannel`.
 //!
-//! A name is the prefix, the name of the family with dots between its parts, and the values of the labels. What grew is sent as what
-//! it grew by; of what took time, the mean of the interval is sent with the sample rate that makes the server count as many as
-//! there were. Like Fabric's, times are in seconds, whatever the suffix says. Nothing waits for the server: what it does not
+//! A name is the prefix, the family's name with dots between its parts, and the label values. Counters are sent as
+//! increments. Durations are sent as the mean of the interval, with a sample rate that gives the server the right
+//! count. As in Fabric, times are in seconds, whatever the suffix says. Nothing waits for the server: what it does not
 //! take within an interval is lost.
 
 use std::collections::BTreeMap;
@@ -89,12 +89,12 @@ fn datagrams(lines: &[String]) -> Vec<String> {
     datagrams
 }
 
-/// What the server was told of everything that only grows.
+/// The last values sent of all counters.
 #[derive(Debug, Default)]
 struct Told(BTreeMap<String, f64>);
 
 impl Told {
-    /// What it is to be told now, each line with its end.
+    /// The lines to send now, each with its newline.
     fn lines(&mut self, families: &Families, prefix: &str) -> Vec<String> {
         let separator = if prefix.is_empty() || prefix.ends_with('.') { "" } else { "." };
         let (mut lines, mut now) = (Vec::new(), BTreeMap::new());
@@ -137,7 +137,7 @@ impl Told {
     }
 }
 
-/// Sums with their counts, which stand in the same order.
+/// Sums with their counts, which are in the same order.
 fn distributions(family: &Family) -> impl Iterator<Item = (&Sample, &Sample)> {
     let with_end = |wanted| family.samples.iter().filter(move |(end, _)| *end == wanted).map(|(_, sample)| sample);
     with_end(SUM).zip(with_end(COUNT))
@@ -162,7 +162,7 @@ fn name_of(family: &str, sample: &Sample) -> String {
     name
 }
 
-/// Namespaces of Fabric that have two parts; the others are what stands before the first underscore.
+/// Namespaces of Fabric that have two parts; the others are what comes before the first underscore.
 const NAMESPACES: [&str; 3] = ["cluster_comm", "consensus_BFT", "grpc_comm"];
 
 /// What a packet of Ethernet has room for, with IPv6 and UDP in it.

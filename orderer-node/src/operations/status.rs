@@ -1,7 +1,10 @@
-//! What this node tells about itself: one report, which the Unix socket serves as JSON, the `status` command prints, and the
-//! operations endpoint makes metrics and a page of.
+//! The status report of a node.
 //!
-//! The client side of the report is `frontend_shim`'s, the sections about ordering, mesh, journal and listeners are added here.
+//! The Unix socket serves it as JSON, the `status` command prints it, and the operations endpoint makes metrics and a
+//! page of it.
+//!
+//! The client side of the report is `frontend_shim`'s, the sections about ordering, mesh, journal and listeners are
+//! added here.
 
 mod journal;
 mod levels;

@@ -1,8 +1,9 @@
-//! The other side: a node reads blocks here that it lacks.
+//! Serves blocks to a node that is catching up.
 //!
-//! Only a consenter may, by the channel's newest configuration here ([`crate::sessions::rights`]), which is looked at after each look into the
-//! ledger. One ask is answered at a time, straight from the ledger into the socket, so a reader costs a few hundred kilobytes of memory, or
-//! one block; what it asks for ahead waits in its socket. One that stalls is let go.
+//! Only a consenter of the channel's newest configuration may read ([`crate::sessions::rights`]); this is checked after
+//! each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
+//! costs a few hundred kilobytes of memory, or one block. Its pipelined requests wait in its socket. A reader that
+//! stalls is disconnected.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -45,7 +46,7 @@ where
     Err(refuse(&mut writer, refusal).await)
 }
 
-/// Tells the reader why it is served no more, if it takes the trouble to listen.
+/// Sends the reader the reason for the refusal, best effort.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: String) -> SessionEnd {
     let telling = async {
         writer.write_frame(Told::Refused(reason.clone()).encode()).await?;
@@ -105,7 +106,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
                 return Ok(Err(why));
             }
             let read = reading(&joined.ledger)?;
-            // Again, for the block that removes the caller may be among them.
+            // Checked again, because the block that removes the caller may be among those read.
             Ok(check(&caller, &joined).map(|()| read))
         });
         match permitted.await? {
@@ -145,7 +146,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
     }
 }
 
-/// The first of these blocks: as many as there are and as are read at a time.
+/// The first of these blocks that exist, up to the size of one read.
 fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<GivenBlock>, LedgerError> {
     let (mut blocks, mut bytes) = (Vec::new(), 0);
     for number in numbers {
@@ -159,7 +160,7 @@ fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<GivenBlock>, Le
     Ok(blocks)
 }
 
-/// Block 0 is for nobody: who asks has it.
+/// Block 0 is never served: every reader has it.
 fn given(ledger: &Ledger, number: u64) -> Result<Option<GivenBlock>, LedgerError> {
     let Some(block) = ledger.read(number)?.filter(|_| number > 0) else { return Ok(None) };
     let metadata = BlockMetadata::decode(block.metadata()).unwrap_or_default();
@@ -167,7 +168,7 @@ fn given(ledger: &Ledger, number: u64) -> Result<Option<GivenBlock>, LedgerError
     Ok(Some(GivenBlock { number, signatures, body: block.data() }))
 }
 
-/// Whoever is no consenter of the channel is told why not.
+/// Refuses, with the reason, a caller that is not a consenter of the channel.
 fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     match caller.right(channel) {
         Ok(Right::Consenter) => Ok(()),
@@ -178,7 +179,7 @@ fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     }
 }
 
-/// Files are read beside the task.
+/// Reads files on a blocking thread.
 async fn off_task<T: Send + 'static>(
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
 ) -> Result<T, SessionEnd> {
@@ -196,7 +197,7 @@ fn stalled() -> std::io::Error {
 /// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
 const READ_AT_ONCE_BYTES: usize = 256 << 10;
 
-/// A reader that asks for nothing is let go after this long.
+/// An idle reader is disconnected after this long.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// How long a reader may take to make room for the next part of an answer.

@@ -1,12 +1,12 @@
 //! The credentials of frontends that came to this node, kept on the disk.
 //!
-//! This version believes what a frontend has sealed without them. Nodes of earlier versions do not, and where such nodes take
-//! part a body that this one promised to hold can be ordered only if they believe its frontend. The frontend may never come
-//! back, and every node may have restarted; so a credential is durable here before the first request under it is
-//! acknowledged, and is told to the others again after a restart. The file is small and replaced as a whole.
+//! This version verifies sealed requests without them. Nodes of earlier versions do not, and a group with such nodes
+//! can order an acknowledged request only if they accept its frontend. The frontend may never return, and every node
+//! may have restarted. So a credential is durable here before its first request is acknowledged, and is announced again
+//! after a restart. The file is small and is replaced as a whole.
 //!
-//! Whoever has a certificate can come with a new frontend as often as it likes. So all that have come are written in one go, and while they
-//! come one after the other, ever less often.
+//! The owner of a certificate can connect with new frontends as often as it likes. So writes are batched, and back off
+//! while new frontends keep arriving.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub struct CredentialStore {
     stored: Mutex<Vec<Credential>>,
     /// Held while the file is written.
     writing: Mutex<()>,
-    /// Whoever holds it writes next, for all who wait.
+    /// Its holder does the next write, for all waiters.
     pace: Arc<tokio::sync::Mutex<WritePace>>,
 }
 
@@ -58,7 +58,8 @@ impl From<CodecError> for CredentialError {
 }
 
 impl CredentialStore {
-    /// Opens the store; the others are told of what it holds, though its certificate may have ended or its organisation left.
+    /// Opens the store. Its credentials are announced even if their certificates have expired or their organisations
+    /// have left.
     ///
     /// # Errors
     /// The disk fails or the file is damaged.
@@ -72,11 +73,10 @@ impl CredentialStore {
         Ok(Self { disk, group, stored: Mutex::new(stored), writing: Mutex::default(), pace: Arc::default() })
     }
 
-    /// Makes durable of which frontends the keyring tells others. Does nothing if that is so already. Writes to the
-    /// disk at once: not for a task that must not block.
+    /// Makes the keyring's announced frontends durable, unless they are already. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The disk fails; then nobody may be promised anything.
+    /// The disk fails. No request may be acknowledged then.
     pub fn keep(&self, keyring: &NodeKeyring) -> Result<(), CredentialError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let credentials = keyring.credentials();
@@ -86,11 +86,11 @@ impl CredentialStore {
         self.write(credentials)
     }
 
-    /// Makes durable that the keyring tells others of this frontend, and of all others that have come meanwhile. Does nothing if that is so
-    /// already, or if the frontend has given way to later ones. `None` if the runtime takes no more work.
+    /// Makes this frontend durable, with all others that have arrived meanwhile. Does nothing if it is stored already
+    /// or was evicted. `None` if the runtime takes no more work.
     ///
     /// # Errors
-    /// The disk fails; then nobody may be promised anything.
+    /// The disk fails. No request may be acknowledged then.
     pub(crate) async fn keep_in_turn(
         self: &Arc<Self>,
         keyring: &Arc<NodeKeyring>,

@@ -12,7 +12,8 @@ use super::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
 
 impl SessionHost {
-    /// Judges a hello. The credential's certificate must be the one that the link has proved to own. Gives back its key, and who it is.
+    /// Validates a hello. The credential's certificate must be the one that the connection authenticated. Returns its
+    /// key and the caller's identity.
     pub(super) async fn admit(&self, hello: &Hello, caller: &Caller) -> Result<(Spki, Arc<Reader>), String> {
         if hello.version != VERSION {
             return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
@@ -28,15 +29,15 @@ impl SessionHost {
             return Err("the credential's certificate is not the one of this connection".to_owned());
         }
         let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
-        // Anybody can come so far, and is not told the names of channels.
+        // The caller is not admitted yet, so it must not learn channel names.
         self.check_session(&reader).map_err(|_| NO_SESSION)?;
         self.admit_credential(&hello.credential).await?;
         let owner = Spki::of_certificate(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
     }
 
-    /// The mesh follows the keyring and introduces whom it admits to the other nodes. That the frontend was admitted is
-    /// durable before it is welcomed, and so before it is promised anything.
+    /// The mesh introduces each admitted frontend to the other nodes. The admission is durable before the welcome, and
+    /// so before any acknowledgement.
     async fn admit_credential(&self, credential: &Credential) -> Result<(), String> {
         self.keyring.admit(credential).map_err(|error| error.to_string())?;
         match self.credentials.keep_in_turn(&self.keyring, credential).await {

@@ -49,7 +49,7 @@ impl Session {
         self.announce_openings();
         let is_late = self.host.is_deserted();
         loop {
-            // Its turn to have a large one lasts until there is room for it.
+            // The permit for a large frame is held until the pool has room for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
             if frame.kind >= FIRST_NOTICE {
@@ -62,7 +62,7 @@ impl Session {
                 ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
                 ToNode::Submit(request) => self.submit(request).await,
                 ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
-                // The pusher ends when nobody extends its credit any more.
+                // The pusher ends when its credit's sender is dropped.
                 ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
                 ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
                 ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
@@ -102,7 +102,7 @@ impl Session {
 
     /// The first subscription to a channel starts a task that pushes; later ones move its end.
     fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
-        // The credit of a channel that was removed has nobody who takes it.
+        // The credit of a removed channel has no receiver.
         if let Some(credit) = self.credits.get(&channel).filter(|credit| !credit.is_closed()) {
             credit.send_if_modified(|known| std::mem::replace(known, until.max(*known)) < until);
             return;
@@ -156,7 +156,7 @@ impl Session {
         }
     }
 
-    /// Tells the frontend of channels that open while its session stands, those that are joined meanwhile included.
+    /// Tells the frontend of channels that open during its session, those that are joined meanwhile included.
     fn announce_openings(&self) {
         let (channels, answers, caller) = (self.host.channels.clone(), self.answers.clone(), Arc::clone(&self.caller));
         tokio::spawn(async move {
@@ -201,7 +201,7 @@ async fn announce_opening(
     }
 }
 
-/// Ends when nobody extends this credit any more.
+/// Ends when this credit's sender is dropped.
 async fn is_dropped(mut credit: watch::Receiver<u64>) {
     while credit.changed().await.is_ok() {}
 }

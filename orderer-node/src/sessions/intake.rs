@@ -1,4 +1,4 @@
-//! From the bytes of a request to the replica: what every node looks at before it holds anything.
+//! The checks of a request on its way from a session to the replica.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ pub(super) struct Sender {
 }
 
 impl SessionHost {
-    /// Checks a request in the pool and hands it to the replica. On a disk with hardly any room left there is none for what frontends
-    /// elsewhere send: they send it again, and to the other nodes as well.
+    /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
+    /// frontends are dropped; they send them again, and to the other nodes too.
     pub(super) async fn take(&self, room: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
         let has_room = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
         if !sender.is_ours && !self.channels.list().values().all(has_room) {
@@ -39,8 +39,8 @@ impl SessionHost {
         Ok(())
     }
 
-    /// The same once a configuration is in force that is not yet, if that is soon and there is room to wait in. A correct
-    /// frontend sends again what was not taken.
+    /// The same for a request that names a future configuration, if that comes soon and there is room to wait. A
+    /// correct frontend resends what was dropped.
     pub(super) async fn take_in_time(
         &self,
         work: &ClientWork,
@@ -80,7 +80,7 @@ pub(super) enum NotTaken {
     Panicked,
 }
 
-/// What every node checks of a request before its replica hears of it: the seal, that it is the frontend's own, its form,
+/// What every node checks of a request before its replica sees it: the seal, that it is the frontend's own, its form,
 /// and whether the configuration that it names permits what it holds.
 fn check(
     bytes: Bytes,

@@ -1,8 +1,7 @@
-//! What the owner of a certificate is to this node, before it has said anything: so it is given a place among the connections of frontends
-//! and of readers of blocks ([`replica_host::net::listener`]).
+//! Classifies a connection by its certificate, for the listener's admission control ([`replica_host::net::listener`]).
 //!
-//! This decides who gives way when there are many, and nothing else. Whoever is taken for a stranger by mistake still comes in as long
-//! as there are few of them, and is judged by what it says: [`crate::sessions`], [`crate::channels::catch_up`].
+//! The priority decides only which connection is evicted under load. A peer wrongly classed as a stranger still gets in
+//! while there are few of them, and [`crate::sessions`] then checks its rights.
 
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use rustls_pki_types::CertificateDer;
 
 use crate::sessions::SessionHost;
 
-/// What the owner of this certificate is to these groups.
+/// The priority of this certificate's owner in these groups.
 #[must_use]
 pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
     let Ok(key) = Spki::of_certificate(certificate) else { return Priority::Stranger };

@@ -1,5 +1,4 @@
-//! Pushing signed blocks to a frontend, as fast as it takes them: what is decided, in order; and beside it what is tentative,
-//! as it comes.
+//! Pushes signed blocks to a frontend at its pace: decided ones in order, tentative ones as they come.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,8 +35,8 @@ pub(super) struct Pusher {
 }
 
 impl Pusher {
-    /// Pushes from the moment that the frontend may have something of the channel. Ends when there is nothing more to push, or when it may have
-    /// nothing any more, and says why not then.
+    /// Pushes once the frontend may read the channel. Ends when nothing is left to push, or with the reason when the
+    /// frontend loses that right.
     pub(super) async fn run_while_permitted(&self, from: u64, until: watch::Receiver<u64>) -> Option<NoRight> {
         self.reader.gains(&self.joined).await;
         tokio::select! {
@@ -118,7 +117,7 @@ impl Pusher {
         matches!(self.reader.right(&self.joined), Ok(Right::Consenter | Right::Frontend))
     }
 
-    /// May this block, which is stored, leave? Then says whether its body may.
+    /// `None` if this stored block may not be sent; otherwise whether its body may be.
     async fn permits_body(&self, number: u64) -> Option<bool> {
         let right = self.reader.right(&self.joined).ok()?;
         if right != Right::FormerMember {
@@ -198,10 +197,11 @@ impl Pusher {
         })
     }
 
-    /// The signature that the block was stored with, over this value. Blocks that others have made may lack it: those are signed now.
+    /// The signature that the block was stored with, over this value. Blocks that others have made may lack it: those
+    /// are signed now.
     ///
-    /// Never in the pool that checks what clients send. A block is often certified before its turn comes here; if it then waited
-    /// behind everything that an overloaded node has to check, so would the next one, and frontends fell behind for minutes.
+    /// This never uses the verify pool. A block is often certified before its turn comes here. If it then waited behind
+    /// the requests of an overloaded node, so would the next one, and frontends would fall minutes behind.
     async fn own_signature(&self, block: &Arc<StoredBlock>, value: Bytes) -> Option<MetadataSignature> {
         let (signer, style) = (&self.host.signer, self.joined.style);
         let stored = signatures_of(block.appended_metadata()).filter(|slot| slot.value == value);

@@ -1,6 +1,6 @@
-//! Who may read what of the channels of a group: the one rule for subscriptions, single blocks and connections that read blocks.
+//! The one access rule for subscriptions, single blocks and block readers.
 //!
-//! The newest configuration of the channel at this node decides, whichever group the caller names and since when it is connected:
+//! The channel's newest configuration at this node decides, whichever group the caller names and whenever it connected:
 //!
 //! | the configuration names | what the caller may have |
 //! |---|---|
@@ -9,11 +9,13 @@
 //! | neither, and the caller is a member of this group, which has ordered the channel before | this node's signatures for the blocks of the group, without their bodies |
 //! | neither | nothing |
 //!
-//! The third line is for a consenter that is removed. It has ordered these blocks with us, the one that removed it included, and knows what is in them. It
-//! needs our signatures to certify that one, and so to leave the group in good order, however late it comes.
+//! The third row is for a removed consenter. It ordered these blocks with us, including the one that removed it, and
+//! knows their content. It needs our signatures to certify that block and leave the group cleanly, however late it
+//! comes.
 //!
-//! A member is known by its TLS key when it connects, and by its pinned key from then on: a new TLS key ends no connection that stands. A group at rest
-//! remembers TLS keys that were replaced since; whoever connects with one of them is no consenter for it.
+//! A member is identified by its TLS key when it connects, and by its pinned key from then on, so a new TLS key ends no
+//! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not
+//! count as a consenter.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -50,11 +52,11 @@ pub(crate) struct NoRight {
     sequence: u64,
 }
 
-/// Whoever is at the other end of a connection.
+/// The caller at the other end of a connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
     who: Who,
-    /// What was judged holds until the channel has another configuration.
+    /// A result is valid until the channel's configuration changes.
     cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
 }
 
@@ -77,7 +79,7 @@ enum Who {
 }
 
 impl Reader {
-    /// Whoever calls this group.
+    /// Identifies a caller of this group.
     ///
     /// # Errors
     /// The certificate has no key that could be read.
@@ -144,14 +146,14 @@ impl Reader {
             if let Some(reached) = is_reached(&self.right(channel)) {
                 return reached;
             }
-            // The sender lives in the channel, so waiting cannot fail.
+            // The channel owns the sender, so the wait cannot fail.
             let _ = sequences.changed().await;
         }
     }
 }
 
 impl Who {
-    /// The rule.
+    /// The rule in the table above.
     fn right_under(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
         let Self::Other { key, certificate, member, was_named } = self else { return Ok(Right::Consenter) };
         let is_caller = |consenter: &Consenter| {
@@ -178,7 +180,8 @@ fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
 }
 
 impl SessionHost {
-    /// May this caller have a session with the group? Members may, for as long as there is the group, and whoever may read one of its channels.
+    /// May this caller have a session with the group? Members always may, and so may any caller that may read one of
+    /// its channels.
     ///
     /// # Errors
     /// Why not, for the caller.

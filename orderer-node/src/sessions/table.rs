@@ -1,9 +1,10 @@
-//! The sessions that stand: where answers go.
+//! The table of open sessions, which routes answers to frontends.
 //!
-//! A frontend is named by a number that others may know, so a session is told from others by the key of the certificate that its
-//! link comes with as well: whoever names a frontend that is not his hears its answers, and takes them from nobody, however many
-//! he is. A certificate can be written in more than one way, a key cannot. Nothing bounds the sessions of one frontend but the
-//! listener's bounds ([`replica_host::net::listener::FRONTEND_PLACES`]): who is the owner is not known here, so nobody could be chosen to give way.
+//! Others may know a frontend's id, so a session is identified by its certificate's key as well. A caller that names
+//! another's frontend receives its answers too, but cannot take them away, however many sessions it opens. The key is
+//! used because a certificate has more than one encoding. Only the listener bounds the sessions of one frontend
+//! ([`replica_host::net::listener::FRONTEND_PLACES`]): the true owner is unknown here, so no session could be chosen
+//! for eviction.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,7 @@ use replica_host::Clients;
 use replica_host::tls::Spki;
 use tokio::sync::mpsc;
 
-/// The sessions that stand, by frontend. The latest session of a frontend over one key takes the place of an earlier one.
+/// The open sessions, by frontend. The latest session of a frontend over one key takes the place of an earlier one.
 #[derive(Debug, Default)]
 pub struct SessionTable {
     sessions: Mutex<BTreeMap<FrontendId, BTreeMap<Spki, mpsc::Sender<Bytes>>>>,
@@ -39,7 +40,7 @@ impl Clients for SessionTable {
 }
 
 impl SessionTable {
-    /// How many sessions stand.
+    /// How many sessions are open.
     #[must_use]
     pub fn count(&self) -> usize {
         self.lock().values().map(BTreeMap::len).sum()

@@ -1,4 +1,4 @@
-//! Who reads what, over real connections: sessions of frontends and connections that read blocks.
+//! Tests of read access over real connections, for frontends and for block readers.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl Node {
         reading
     }
 
-    /// Whoever reads is judged by this from now on.
+    /// Readers are checked against this configuration from now on.
     fn configure(&self, config: fabric_channel::ChannelConfig) {
         self.host.channels.get(config.channel_id()).unwrap().served.install_config(config);
     }
@@ -120,7 +120,7 @@ impl Connection {
         self.send(ToNode::FetchBlock { channel: channel(), number }.encode()).await;
     }
 
-    /// What the node says next, other than that a channel is open.
+    /// The node's next message, skipping announcements of open channels.
     async fn receive(&mut self) -> ToFrontend {
         loop {
             match ToFrontend::decode(self.frame().await).unwrap() {
@@ -145,7 +145,7 @@ impl Connection {
         numbers
     }
 
-    /// Hears nothing for a while.
+    /// Receives nothing for a while.
     async fn is_quiet(&mut self) {
         let heard = timeout(QUIET, self.receive()).await;
         assert!(heard.is_err(), "{heard:?}");

@@ -1,5 +1,4 @@
-//! Fetching the missing blocks of one channel, from the source that has done best so far: first what their headers are,
-//! then the blocks.
+//! Fetches the missing blocks of one channel from the best source so far: first the headers, then the blocks.
 
 mod blocks;
 
@@ -36,9 +35,9 @@ pub(super) struct ChannelCatchUp {
     usual_block_bytes: usize,
     /// The source that is being asked.
     source: usize,
-    /// Its connection, if it stands.
+    /// The connection to that source, if one is open.
     reading: Option<Reading>,
-    /// When somebody last gave something that was missing.
+    /// When a source last delivered something that was missing.
     progress: Instant,
 }
 
@@ -102,7 +101,8 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Follows the links from the tip down to the ledger. Gives the lowest section, and the last blocks of those above.
+    /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
+    /// above.
     async fn survey(&mut self, missing: Missing) -> Result<(Section, Vec<Tip>), Fault> {
         let (mut top, mut tops) = (missing.tip, Vec::new());
         loop {
@@ -117,7 +117,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// The chain must stand on what is stored here.
+    /// The fetched chain must continue the stored one.
     fn check_ground(&self, ground: Tip) -> Result<(), Fault> {
         let stored = self.ledger.read(ground.number)?.map(|stored| stored.header.hash());
         if stored != Some(ground.header_hash) {
@@ -172,7 +172,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Ends the connection, if there is one. It is closed beside us.
+    /// Closes the connection, if there is one, in the background.
     fn hang_up(&mut self) {
         if let Some(reading) = self.reading.take() {
             tokio::spawn(reading.close());
@@ -187,7 +187,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Goes on without the source that failed, for a while.
+    /// Avoids the source that failed for a while.
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let limits = &shared.limits;
@@ -221,7 +221,7 @@ impl ChannelCatchUp {
                 limits.silent_avoided
             }
         };
-        // What a source that failed may still send is the answer to nothing.
+        // Whatever the failed source still sends would match no request.
         self.hang_up();
         self.choice.avoid(self.source, Instant::now() + avoided);
         shared.counts.retries.fetch_add(1, Ordering::Relaxed);
@@ -233,7 +233,7 @@ impl ChannelCatchUp {
         self.shared.sources[self.source].record().complain(misbehaviour, &detail);
     }
 
-    /// Goes over to the source that has done best. Waits while all are avoided.
+    /// Switches to the best source. Waits while all are avoided.
     async fn choose_source(&mut self) {
         loop {
             let now = Instant::now();
@@ -249,7 +249,7 @@ impl ChannelCatchUp {
                 let height = self.ledger.height();
                 tracing::warn!(channel = %self.channel, height, "nobody gives the blocks that are missing here");
             }
-            // Without any source at all there is nothing to wait for but the end.
+            // With no source at all, this waits until it is cancelled.
             let retry = self.choice.next_free().unwrap_or(now + STUCK_LOG_INTERVAL);
             sleep_until(retry).await;
         }

@@ -6,21 +6,21 @@ use frontend_client::misbehaviour::Misbehaviour;
 use super::reading::ReadingError;
 use crate::fault::Fault;
 
-/// Why a source has to be left for another.
+/// Why fetching from a source stops.
 pub(super) enum Failure {
-    /// It does what no correct node does.
+    /// It did what no correct node does.
     Misbehaved(Complaint),
-    /// It gave nothing in time.
+    /// It sent nothing in time.
     Silent,
-    /// It gave something, and not all of it in time.
+    /// It sent only part of an answer in time.
     Slow,
     /// It does not have what is wanted.
     Lacks,
     /// The connection failed, or it refused.
     Away(ReadingError),
-    /// Nobody has certified the next blocks, and others must say first what they are signed over.
+    /// The next blocks have no certificate, and more sources must report their metadata values first.
     Unclear,
-    /// Not its fault.
+    /// A fault of this node, not of the source.
     Ours(Fault),
 }
 

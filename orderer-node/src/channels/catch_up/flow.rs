@@ -1,5 +1,6 @@
-//! What is on its way from one source into the ledger: asks that wait for their answers, and blocks that are being judged,
-//! with the bounds of both. No connection and no ledger here.
+//! Flow control between one source and the ledger.
+//!
+//! Bounds the outstanding requests and the blocks that are being verified. It does no I/O.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,20 +19,20 @@ use super::limits::{
 };
 use super::store::{Rules, Verified};
 
-/// What came of judging a block.
+/// The result of verifying a block.
 pub(super) type VerifyResult = Result<Verified, Failure>;
 
 /// The blocks on their way.
 pub(super) struct Flow {
     /// The rules in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
-    /// The blocks that were asked for, the oldest ask first; none of those before has all come.
+    /// The requested ranges that are not complete yet, oldest first.
     asks: VecDeque<Range<u64>>,
     /// The first block that was not asked for.
     unasked: u64,
     /// The block that comes next.
     coming: u64,
-    /// When the source came to the oldest ask, and until when it may take over it.
+    /// When the source began the oldest request, and the deadline for its answer.
     began: Instant,
     until: Instant,
     /// In the order of their numbers.
@@ -44,9 +45,9 @@ pub(super) struct Flow {
 pub(super) struct Answered {
     /// Blocks that came.
     pub(super) blocks: u64,
-    /// Since the source came to the ask.
+    /// Since the source began the request.
     pub(super) time: Duration,
-    /// Other asks have to be made instead of those that wait: they leave out what this answer lacked.
+    /// The outstanding requests must be replaced, because they skip what this answer lacked.
     pub(super) is_cut_short: bool,
 }
 
@@ -66,7 +67,8 @@ impl Flow {
         }
     }
 
-    /// The blocks to ask for next, `top` being the last: none while enough is asked for. Recent blocks had so many bytes.
+    /// The next range to request, up to `top`; `None` while the pipeline is full. `block_bytes` is the size of recent
+    /// blocks.
     pub(super) fn next_ask(&self, top: u64, block_bytes: usize) -> Option<Range<u64>> {
         let asked_bytes = usize::try_from(self.unasked - self.coming).unwrap_or(usize::MAX).saturating_mul(block_bytes);
         let has_room = self.asks.len() < ASKS_AHEAD_MAX && asked_bytes < ASKED_BYTES_MAX;
@@ -77,7 +79,7 @@ impl Flow {
         Some(self.unasked..(top + 1).min(self.unasked + count as u64))
     }
 
-    /// The source was asked for these blocks, and may take so long over the answer once it comes to it.
+    /// Notes a request. Its timeout starts when the source has answered the requests before it.
     pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, answer_timeout: Duration) {
         if self.asks.is_empty() {
             (self.began, self.until) = (now, now + answer_timeout);
@@ -86,7 +88,7 @@ impl Flow {
         self.asks.push_back(blocks);
     }
 
-    /// Does nothing wait for an answer?
+    /// Are all requests answered?
     pub(super) fn is_answered(&self) -> bool {
         self.asks.is_empty()
     }
@@ -96,12 +98,12 @@ impl Flow {
         !self.asks.is_empty() || !self.verifying.is_empty()
     }
 
-    /// Until when the source has time for the answer that it is at.
+    /// The deadline of the current answer.
     pub(super) const fn until(&self) -> Instant {
         self.until
     }
 
-    /// We kept the source waiting for so long.
+    /// Extends the deadline by the time for which we did not read.
     pub(super) fn forgive(&mut self, time: Duration) {
         self.until += time;
     }
@@ -121,14 +123,14 @@ impl Flow {
         number == self.coming && self.asks.front().is_some_and(|blocks| blocks.contains(&number))
     }
 
-    /// The awaited block has come; a body of so many bytes, which is being judged.
+    /// The expected block has arrived, with a body of `bytes` bytes, and is being verified.
     pub(super) fn on_block(&mut self, bytes: usize, verifying: BoxFuture<'static, VerifyResult>) {
         self.coming += 1;
         self.verifying_bytes += bytes;
         self.verifying.push_back(verifying);
     }
 
-    /// The answer is said to end before this block. `None` if that is not where it is.
+    /// The source ends its answer before block `end`. `None` if that does not match what it sent.
     pub(super) fn on_end(&mut self, end: u64, now: Instant, answer_timeout: Duration) -> Option<Answered> {
         let blocks = self.asks.pop_front().filter(|_| end == self.coming)?;
         let is_short = self.coming < blocks.end;
@@ -177,7 +179,7 @@ impl Flow {
     }
 
     fn on_verified(&mut self, result: &VerifyResult) {
-        // After one that is refused nothing more is taken in, so its bytes need not be known.
+        // Nothing is accepted after a refused block, so its size does not matter.
         self.verifying_bytes -= result.as_ref().map_or(0, Verified::bytes);
     }
 }

@@ -1,15 +1,15 @@
-//! Every bound and wait of fetching blocks.
+//! The limits of block catch-up.
 
 use std::time::Duration;
 
-/// Waits of fetching blocks. The defaults are for production; tests shorten them.
+/// Timeouts of block catch-up. The defaults are for production; tests shorten them.
 #[derive(Clone, Debug)]
 pub struct CatchUpLimits {
-    /// How long one answer may take at first. It doubles when it was not enough, for blocks may be large, and comes back.
+    /// The initial timeout of one answer. It doubles when it expires, because blocks may be large, and shrinks again.
     pub patience_min: Duration,
-    /// How long one answer may take at most.
+    /// The longest timeout of one answer.
     pub patience_max: Duration,
-    /// A source that lied is not asked for this long.
+    /// A source that misbehaved is not asked for this long.
     pub liar_avoided: Duration,
     /// A source that was silent or slow, or could not be reached, is not asked for this long.
     pub silent_avoided: Duration,
@@ -32,24 +32,24 @@ impl Default for CatchUpLimits {
     }
 }
 
-/// Blocks whose hashes are in memory at a time: 16 KiB of them. Of the sections above only one hash each is remembered.
+/// Blocks whose hashes are in memory at once: 16 KiB of hashes. Each section above keeps only one hash.
 pub(super) const SECTION_BLOCKS: u64 = 512;
 
-/// Asks to one source that may wait for their answers, so that a source far away, or busy, does not stand idle in between.
+/// Outstanding requests to one source, so that a distant or busy source is not idle between them.
 pub(super) const ASKS_AHEAD_MAX: usize = 4;
 
-/// Bytes of blocks that are meant to be asked for in one ask: far fewer than a source gives at a time, since asks that
-/// follow an answer cut short are for nothing.
+/// Target bytes of one request. It is far below a source's limit for one answer, because a truncated answer wastes the
+/// requests behind it.
 pub(super) const ASKED_AT_ONCE_BYTES: usize = 1 << 20;
 
-/// Bytes of blocks that may be asked for ahead, by the size of those before. They wait at the source, not here.
+/// Bytes that may be requested ahead, estimated from earlier blocks. They wait at the source, not here.
 pub(super) const ASKED_BYTES_MAX: usize = 4 << 20;
 
-/// What a block is taken to have in bytes before the first one has come.
+/// The assumed size of a block until the first one has arrived.
 pub(super) const FIRST_BLOCK_BYTES: usize = 64 << 10;
 
-/// Blocks that may be judged at a time, and bytes of their bodies, unless a single one is larger. Nothing is read from
-/// the source meanwhile that would be more. A body is held twice, as it came and as it is stored.
+/// Blocks that may be verified at once, and the bytes of their bodies, unless a single one is larger. Reading from the
+/// source pauses at the bound. A body is held twice: as received and as stored.
 pub(super) const VERIFYING_BLOCKS_MAX: usize = 32;
 /// See [`VERIFYING_BLOCKS_MAX`].
 pub(super) const VERIFYING_BYTES_MAX: usize = 4 << 20;
@@ -57,10 +57,10 @@ pub(super) const VERIFYING_BYTES_MAX: usize = 4 << 20;
 /// Blocks that are stored in one turn, if so many are ready.
 pub(super) const STORED_AT_ONCE_MAX: usize = 16;
 
-/// How long a source may take to let a connection be closed.
+/// How long closing a connection may take.
 pub(super) const CLOSING_MAX: Duration = Duration::from_secs(1);
 
-/// One line at most about a channel that nobody has blocks for in this time.
+/// The least time between log lines about a channel for which no source has blocks.
 pub(super) const STUCK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 // An answer is cut short only where blocks have become much larger from one to the next.

@@ -1,7 +1,8 @@
-//! What the signatures of a block are over, as long as nobody has its certificate.
+//! Votes on the metadata value of a block that has no certificate yet.
 //!
-//! The metadata value names the instance that completed the block. A node that was away does not know it and has to be told, and whoever tells it may
-//! lie: its signature would never add up with those of the others then. So it signs the value that `f + 1` members give, one of whom is correct.
+//! The value names the instance that completed the block. A node that was away must learn it from others, and a
+//! malicious source could send a wrong one, so that our signature would never combine with the others'. The node
+//! therefore signs the value that `f + 1` members report, at least one of which is correct.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +13,7 @@ use fabric_proto::common::Metadata;
 use mod_smart::{ReplicaId, View, Voters};
 use prost::Message as _;
 
-/// What was heard of the blocks that are fetched next.
+/// The votes on the blocks that are fetched next.
 #[derive(Debug)]
 pub(super) struct MetadataVotes {
     view: View,
@@ -23,9 +24,9 @@ pub(super) struct MetadataVotes {
 
 #[derive(Debug, Default)]
 struct BlockVotes {
-    /// Who gave which value, in the order in which they came.
+    /// The reported values with their voters, in order of arrival.
     values: Vec<(Bytes, Voters)>,
-    /// Was everybody asked who can be reached?
+    /// Has every reachable source been asked?
     is_settled: bool,
 }
 
@@ -34,7 +35,8 @@ impl MetadataVotes {
         Self { view, sources, by_number: Mutex::default() }
     }
 
-    /// A member gives this as the signatures slot of a block. What no correct member signs counts as nothing said: it has spoken all the same.
+    /// Records a member's signatures slot for a block. A value that no correct member would sign counts as a vote for
+    /// the empty value.
     pub(super) fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
         let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
         let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
@@ -52,23 +54,24 @@ impl MetadataVotes {
         }
     }
 
-    /// What to sign, once that is clear. What most say must do when everybody was asked: a block without a useful signature is better than none.
+    /// The value to sign, once it is known. When all sources were asked, the most frequent value must do: a block
+    /// without a useful signature is better than none.
     pub(super) fn value(&self, number: u64) -> Option<Bytes> {
         let by_number = self.by_number();
         let BlockVotes { values, is_settled } = by_number.get(&number)?;
-        // Of equals the first one.
+        // The first value wins a tie.
         let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
         let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
         let is_clear = *is_settled || voters >= self.sources || self.view.is_any_correct(*members);
         is_clear.then(|| value.clone())
     }
 
-    /// The first of these blocks of which that is not clear.
+    /// The first of these blocks whose value is not known.
     pub(super) fn first_unclear(&self, mut blocks: Range<u64>) -> Option<u64> {
         blocks.find(|number| self.value(*number).is_none())
     }
 
-    /// Nobody else can be asked about these blocks.
+    /// No further source can be asked about these blocks.
     pub(super) fn settle(&self, blocks: Range<u64>) {
         let mut by_number = self.by_number();
         blocks.for_each(|number| by_number.entry(number).or_default().is_settled = true);

@@ -32,7 +32,7 @@ pub(super) enum ReadingError {
 }
 
 impl Reading {
-    /// Says who we are, and waits for the welcome.
+    /// Sends the read request and waits for the welcome.
     pub(super) async fn begin(io: Box<dyn Connection>, group: GroupId) -> Result<Self, ReadingError> {
         let (reading, writing) = tokio::io::split(io);
         let mut reading =
@@ -49,7 +49,7 @@ impl Reading {
         self.send(ask.encode()).await
     }
 
-    /// What the source tells next. Cancel-safe.
+    /// The source's next message. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Told, ReadingError> {
         let frame = self.reader.read_frame().await?.ok_or(ReadingError::Closed)?;
         match Told::decode(frame)? {
@@ -58,9 +58,9 @@ impl Reading {
         }
     }
 
-    /// Closes the connection in good order, so that the source need not take it for a broken one.
+    /// Closes the connection cleanly, so that the source does not take it for broken.
     pub(super) async fn close(mut self) {
-        // Who does not let it be closed sees it break.
+        // If closing times out, the source sees a broken connection.
         let _ = timeout(CLOSING_MAX, self.writer.shutdown()).await;
     }
 

@@ -1,4 +1,4 @@
-//! The headers of missing blocks, as far as their hashes are known: nothing enters that does not hash to what is.
+//! The header hashes of a range of missing blocks, each verified against the one above it.
 
 use block_store::ledger::{Link, Tip};
 use fabric_proto::block::header_hash;

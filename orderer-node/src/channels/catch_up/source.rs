@@ -1,4 +1,4 @@
-//! Where blocks can be had, and which source is asked next.
+//! The choice of the source to fetch blocks from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl std::fmt::Debug for BlockSource {
 }
 
 impl BlockSource {
-    /// The replica that log lines call `name`, reached as `dial` does it.
+    /// A source for `replica`, called `name` in the log and reached through `dial`.
     pub fn new<F>(replica: ReplicaId, name: String, dial: F) -> Self
     where
         F: Fn() -> BoxFuture<'static, std::io::Result<Box<dyn Connection>>> + Send + Sync + 'static,
@@ -41,7 +41,7 @@ impl BlockSource {
         Self { record: NodeRecord::new(replica, name), dial: Box::new(dial) }
     }
 
-    /// The other replicas of a group, where the directory says. They know us by the certificate of `identity`.
+    /// The other replicas of a group, at the directory's addresses. They know us by the certificate of `identity`.
     #[must_use]
     pub fn of_group(
         group: &OrderingGroup,
@@ -63,7 +63,7 @@ impl BlockSource {
         others.map(source).collect()
     }
 
-    /// What is held against it.
+    /// Its misbehaviour counts.
     #[must_use]
     pub const fn record(&self) -> &NodeRecord {
         &self.record
@@ -74,14 +74,14 @@ impl BlockSource {
     }
 }
 
-/// Which of the sources to ask, by what came of asking them. No clock here.
+/// Chooses a source by its past answers. Reads no clock.
 #[derive(Debug)]
 pub(super) struct SourceChoice(Vec<SourceState>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceState {
     avoided_until: Option<Instant>,
-    /// Time for each block of its last answer; none before the first, so that everybody is tried once.
+    /// Time per block of its last answer. Zero before the first, so that every source is tried once.
     pace: Duration,
 }
 
@@ -96,8 +96,8 @@ impl SourceChoice {
         Self(vec![SourceState::default(); sources])
     }
 
-    /// The fastest source that is not avoided. The one that is being asked stays unless another is far better, for a new
-    /// connection costs time.
+    /// The fastest source that is not avoided. The current one stays unless another is much faster, because a new
+    /// connection takes time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
         let free = self.0.iter().enumerate().filter(|(_, state)| state.is_free(now));
         let (best, fastest) = free.min_by_key(|(_, state)| state.pace)?;

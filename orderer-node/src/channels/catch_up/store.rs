@@ -1,4 +1,4 @@
-//! Blocks that a source gave: judged and signed by us as well, each for itself, and stored one after the other.
+//! Turns fetched blocks into verified, signed entries of the ledger.
 
 use std::sync::Arc;
 
@@ -34,16 +34,16 @@ pub(super) struct BlockStore {
     pub(super) style: SignatureStyle,
     /// The last block that the group did not make: the one after which it took the channel up.
     pub(super) taken_up_at: u64,
-    /// What the signatures of blocks without a certificate are over.
+    /// The metadata values of blocks without a certificate.
     pub(super) votes: MetadataVotes,
 }
 
 /// What a configuration says of the blocks under it. The same until the next config block.
 pub(super) struct Rules {
     last_config: u64,
-    /// None if the configuration cannot be read in this version, or is another group's: no certificate is believed then.
+    /// None if this version cannot read the configuration, or it is another group's: no certificate is accepted then.
     verifier: Option<CertificateVerifier>,
-    /// Of blocks that others made: they are certified if a peer would take them. None behind the last of these.
+    /// For blocks made before this group, up to the given number: they count as certified if a peer would accept them.
     others: Option<(u64, BlockVerifier)>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Verified {
     expected: Expected,
     given: GivenBlock,
     source: ReplicaId,
-    /// What its signatures were judged by. A config block ahead of it may have brought others.
+    /// The rules that its signatures were verified under. An earlier config block may replace them.
     rules: Arc<Rules>,
     signed: Result<Signed, Failure>,
     is_config: bool,
@@ -71,7 +71,7 @@ struct Signed {
 enum Signatures {
     /// A certificate.
     Complete(Metadata),
-    /// Fewer.
+    /// Too few signatures for a certificate.
     Few,
     /// Nothing that could be judged.
     Unknown,
@@ -89,13 +89,13 @@ pub(super) struct Put {
 /// A block that was stored.
 pub(super) struct Stored {
     pub(super) is_certified: bool,
-    /// What was wrong around it: the block is the right one all the same.
+    /// Misbehaviour in what came with the block. The block itself is correct.
     pub(super) complaint: Option<Complaint>,
 }
 
 impl BlockStore {
-    /// Judges a block by itself: it must be the expected one. Its certificate is judged by these rules. Takes long, and
-    /// leaves the ledger alone: any number of blocks can be judged at a time.
+    /// Verifies that a block is the expected one, and its certificate under these rules. It is slow but does not touch
+    /// the ledger, so any number of blocks can be verified in parallel.
     pub(super) fn verify_block(
         &self,
         rules: Arc<Rules>,
@@ -149,8 +149,8 @@ impl BlockStore {
         Ok(Signed { encoded, certificate, complaint })
     }
 
-    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of them.
-    /// Takes long: not for a task.
+    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of
+    /// them. Blocks the thread.
     pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> Put {
         let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
         for verified in blocks {
@@ -187,7 +187,7 @@ impl BlockStore {
         Ok(Stored { is_certified, complaint })
     }
 
-    /// The rules for the block after this one, which the ledger has. Reads files: not for a task.
+    /// The rules for the block after this one, which the ledger has. Blocks on file I/O.
     pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Failure> {
         let malformed = || Failure::Ours(Fault::Diverged { channel: self.channel.to_string(), number });
         let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
@@ -222,9 +222,9 @@ impl Verified {
 }
 
 impl Rules {
-    /// The certificate in what a source gives as a block's signatures, if it is one. It vouches for the metadata value, too, but not
-    /// for the config block that this names: we know that one ourselves, what is stored is built upon it, and on some channels a
-    /// single liar makes a certificate.
+    /// Verifies the signatures that a source sent. A certificate authenticates the metadata value, but we check the
+    /// config block number in it ourselves: stored data depends on it, and on some channels one malicious node can make
+    /// a certificate.
     fn verify_signatures(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
         let decode = || Metadata::decode(given.clone()).map_err(|error| error.to_string());
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {

@@ -1,8 +1,8 @@
-//! Coming to the height of the others before the group orders anything of a channel.
+//! Fetches the other members' later blocks before a group takes a channel over.
 //!
-//! Orderers of Fabric do not all end at the same block. What one of them has may have been delivered to peers, so a node that
-//! takes the place of one asks every other member for the blocks after its own newest one. No header is known by its hash
-//! here: a block is taken if a peer would take it, by its signature set under the configuration in force.
+//! Fabric's orderers do not all stop at the same block, and a block that one of them has may have reached peers. So a
+//! node that replaces one asks every other member for the blocks after its own newest. No header hash is known in
+//! advance: a block is accepted if a peer would accept it, by its signature set under the configuration in force.
 
 use std::sync::Arc;
 
@@ -24,18 +24,18 @@ use super::reading::{Reading, ReadingError};
 use super::source::BlockSource;
 use crate::channels::verified_chain::VerifiedChain;
 
-/// What the other members have said of their blocks.
+/// What the other members answered about their blocks.
 #[derive(Debug, Default)]
 pub struct Heard {
-    /// Who has no block after our newest one.
+    /// The members that have no block after our newest.
     pub members: Voters,
-    /// Who did not say, and why.
+    /// The members that did not answer, each with the reason.
     pub silent: Vec<String>,
     /// Configurations that came into force on the way.
     pub configs: Vec<ChannelConfig>,
 }
 
-/// Why a member did not say.
+/// Why a member did not answer.
 #[derive(Debug, thiserror::Error)]
 enum NoAnswer {
     #[error(transparent)]
@@ -61,7 +61,7 @@ impl BlockCatchUp {
         heard
     }
 
-    /// Afterwards this member has no block more that a peer would take.
+    /// On success, this member has no further block that a peer would accept.
     async fn sync_with(
         &self,
         source: &BlockSource,
@@ -86,7 +86,7 @@ impl BlockCatchUp {
                         let block =
                             match whole_block(&chain, &given).map(|block| (chain.verify(channel, &block), block)) {
                                 Ok((Ok(verified), _)) => verified,
-                                // It may have been cut there, and lack its certificate.
+                                // The source may have cut the block but still lack its certificate.
                                 Ok((Err(what), _)) | Err(what) => {
                                     let detail = format!("channel {channel}, block {}: {what}", given.number);
                                     source.record().complain(Misbehaviour::WrongSignature, &detail);
@@ -132,7 +132,7 @@ fn whole_block(chain: &VerifiedChain, given: &GivenBlock) -> Result<Block, Strin
     Ok(Block { header: Some(header), data: Some(data), metadata: Some(metadata) })
 }
 
-/// Files are read and written beside the task.
+/// Runs file I/O on a blocking thread.
 async fn off_task<T: Send + 'static>(
     ledger: &Arc<Ledger>,
     work: impl FnOnce(&Ledger) -> anyhow::Result<T> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Answers: JSON with the headers that go with it, and refusals.
+//! The HTTP responses of the participation API.
 
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};

@@ -1,4 +1,4 @@
-//! What the API tells about a channel, and which block is wanted of one.
+//! The types in which the API describes channels and blocks.
 
 use std::str::FromStr;
 
@@ -8,11 +8,11 @@ use serde::Serialize;
 /// A channel as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelInfo {
-    /// Its name.
+    /// The channel's name.
     pub id: ChannelId,
     /// What this node is in it.
     pub relation: ConsensusRelation,
-    /// How far the node has come.
+    /// The node's progress in the channel.
     pub status: ChannelStatus,
     /// Blocks stored.
     pub height: u64,
@@ -33,7 +33,7 @@ pub enum ConsensusRelation {
 }
 
 impl ConsensusRelation {
-    /// The value of `participation_consensus_relation` (contract 6).
+    /// The value of `participation_consensus_relation` (docs/fabric-contract.md#metrics).
     #[must_use]
     pub const fn metric(self) -> u8 {
         match self {
@@ -60,7 +60,7 @@ pub enum ChannelStatus {
 }
 
 impl ChannelStatus {
-    /// The value of `participation_status` (contract 6).
+    /// The value of `participation_status` (docs/fabric-contract.md#metrics).
     #[must_use]
     pub const fn metric(self) -> u8 {
         match self {

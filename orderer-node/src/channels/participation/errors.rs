@@ -1,4 +1,4 @@
-//! Why a registrar says no. The texts of what Fabric's orderer can say too are the ones its clients match on.
+//! The errors of a registrar. Those that Fabric's orderer has too keep its texts, because its clients match on them.
 
 /// Why a channel is not joined.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! The paths and what is done at each.
+//! The handlers of the participation API's paths.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ struct Api {
     body_bytes_max: usize,
 }
 
-/// Why a request is not even put to the registrar.
+/// Why a request is refused before it reaches the registrar.
 struct Refused(StatusCode, String);
 
 impl From<Refused> for Response {
@@ -218,7 +218,7 @@ impl Api {
     }
 }
 
-/// Only JSON is spoken, also where a block is the answer: errors are JSON.
+/// `Accept` must allow JSON even where the answer is a block, because errors are JSON.
 fn check_accept(headers: &HeaderMap) -> Result<(), Refused> {
     let Some(accept) = headers.get(ACCEPT).map(|value| String::from_utf8_lossy(value.as_bytes())) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What an envelope must be to be taken for the update of a channel's configuration, as far as the envelope alone tells.
+//! The checks of a config update envelope that need no channel state.
 
 use bytes::Bytes;
 use fabric_proto::common::{ChannelHeader, ConfigUpdate, ConfigUpdateEnvelope, Envelope, HeaderType, Payload};

@@ -1,13 +1,13 @@
-//! Whom the peers of a channel believe.
+//! Detects a BlockValidation policy that is weaker than the group's fault tolerance.
 //!
-//! A peer takes a block that satisfies the policy BlockValidation, and asks for nothing else. On type BFT that is a quorum of
-//! the consenters. On type etcdraft it is what the administrators wrote, and `configtxgen` writes: any one orderer.
+//! A peer accepts any block that satisfies this policy. On type BFT it requires a quorum of the consenters. On type
+//! etcdraft the administrators write it, and the default of `configtxgen` is any one orderer.
 
 use std::fmt;
 
 use fabric_channel::{ChannelConfig, Consenter, bft_quorum};
 
-/// So few signatures satisfy BlockValidation that orderers which may lie could give peers false blocks.
+/// So few signatures satisfy BlockValidation that faulty orderers could give peers false blocks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flaw {
     consenters: usize,
@@ -16,12 +16,12 @@ pub(super) struct Flaw {
     better: String,
 }
 
-/// What is wrong with the policy of a channel, if its consenters tolerate a lie that its peers would not.
+/// The flaw of a channel's policy, if its consenters tolerate a malicious node that its peers would not.
 pub(super) fn flaw(config: &ChannelConfig) -> Option<Flaw> {
     let consenters = config.consenters();
     let tolerated = consenters.len().saturating_sub(1) / 3;
     let enough = config.block_policy().policy().fewest_signers()?;
-    // Two or three tolerate no lie. That one alone is believed makes them worse than one.
+    // Two or three consenters tolerate no malicious node. If one signature suffices, they are less safe than one.
     let is_flawed = consenters.len() > 1 && enough <= tolerated.max(1);
     is_flawed.then(|| Flaw { consenters: consenters.len(), enough, better: quorum_policy(consenters) })
 }
@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(flaw(&config(BFT)), None);
         assert!(flaw(&demanding(1)).is_some());
         assert_eq!(flaw(&demanding(2)), None);
-        // Nobody could satisfy it, so nobody can lie either.
+        // An unsatisfiable policy cannot be abused either.
         assert_eq!(flaw(&demanding(4)), None);
     }
 

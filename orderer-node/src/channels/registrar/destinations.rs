@@ -1,4 +1,4 @@
-//! Which group orders each channel now, as far as this node takes part: where its envelopes go.
+//! Routes each channel's envelopes to the group that orders it at this node.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -35,10 +35,10 @@ struct Known {
     absent_since: BTreeMap<ChannelId, Instant>,
 }
 
-/// Who orders a channel.
+/// The group that orders a channel.
 pub(super) struct Destination {
     pub(super) group: GroupId,
-    /// The way there, if this node has one: where it serves no clients, the first group needs none.
+    /// Submits to the group. A node that serves no clients has none for a channel's first group.
     pub(super) way: Option<Arc<dyn Submit>>,
     /// The channel in it.
     pub(super) channel: Arc<JoinedChannel>,
@@ -113,7 +113,7 @@ impl Destinations for ChannelDestinations {
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
         let found = self.0.borrow().by_id.get(channel).map(|now| Arc::clone(&now.channel));
         let Some(joined) = found else { return envelopes };
-        // They may stand in blocks that are being fetched.
+        // They may be in blocks that are being fetched.
         while joined.ledger.missing().is_some() {
             tokio::time::sleep(FETCHED_AFTER).await;
         }
@@ -125,7 +125,7 @@ impl Destinations for ChannelDestinations {
             let is_remembered = (ledger.height() - last).saturating_mul(per_block) <= ORDERED_DIGESTS_MAX as u64;
             without_ordered(&ledger, last, if is_remembered { 0 } else { ORDERED_DIGESTS_MAX }, envelopes)
         });
-        // Once too often is better than not at all.
+        // A duplicate is better than a lost envelope.
         match looking.await {
             Ok(Ok(envelopes)) => envelopes,
             Ok(Err(error)) => {
@@ -145,8 +145,8 @@ fn last_block_of(ledger: &Ledger, group: GroupId, settings: &GroupSettings) -> a
     Ok(all.windows(2).find_map(next))
 }
 
-/// Leaves out what was ordered since the channel left its group with block `last`, or among so many envelopes before. What is left over is ordered soon after a move,
-/// so the first blocks behind it are most often all that is read.
+/// Drops the envelopes that were ordered since the channel left its group with block `last`, or among the `before`
+/// envelopes up to it. Resubmissions are ordered soon after a move, so usually only the first blocks after it are read.
 fn without_ordered(ledger: &Ledger, last: u64, before: usize, mut envelopes: Vec<Bytes>) -> anyhow::Result<Vec<Bytes>> {
     let mut left: HashSet<Bytes> = envelopes.iter().cloned().collect();
     let mut look = |numbers: &mut dyn Iterator<Item = u64>, most: usize| -> anyhow::Result<()> {
@@ -167,10 +167,10 @@ fn without_ordered(ledger: &Ledger, last: u64, before: usize, mut envelopes: Vec
     Ok(envelopes)
 }
 
-/// Envelopes behind a move among which those are that were left over.
+/// Resubmitted envelopes are searched among this many envelopes after a move.
 const PASSED_ON_WITHIN: usize = 4 * ORDERED_DIGESTS_MAX;
 
-/// How often it is looked whether all blocks are here.
+/// The interval of checking whether all blocks are here.
 const FETCHED_AFTER: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

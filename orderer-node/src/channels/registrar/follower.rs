@@ -1,12 +1,11 @@
-//! Following a channel from outside: blocks are pulled by Deliver from the orderers that the configuration names, and
-//! verified as a peer verifies them.
+//! Follows a channel by pulling its blocks with Deliver from the orderers that the configuration names.
 //!
-//! That is how a node comes to a channel that it joins from a later block (onboarding), and what it does on a channel that
-//! it is no consenter of. One source at a time is believed in nothing: each block needs the number and hash that follow,
-//! and a signature set that satisfies BlockValidation under the configuration in force there. Before the join block
-//! nothing anchors that configuration, so the chain found is only good once it holds exactly that block; until then a
-//! source can at most waste time: once so many give a block that does not fit that one of them is correct, what is here is
-//! thrown away. Contract, sections 5 and 8.
+//! A node does this when it joins from a later block (onboarding), and on a channel where it is no consenter. It reads
+//! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
+//! set that satisfies BlockValidation under the configuration in force. Nothing anchors that configuration before the
+//! join block, so the pulled chain is valid only once it contains exactly that block. Until then a source can only
+//! waste time: when `f + 1` sources send a block that does not fit, the pulled chain is discarded. See
+//! docs/fabric-contract.md#joining-a-channel and docs/fabric-contract.md#onboarding.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,10 +29,10 @@ pub(super) struct Follower {
     pub(super) ledger: Arc<Ledger>,
     /// The first block to pull.
     pub(super) next: u64,
-    /// The groups that it has left: they take nobody back.
+    /// The groups that the channel has left, which cannot be rejoined.
     pub(super) left: FormerGroups,
     pub(super) keys: OurKeys,
-    /// What we show to orderers; without it they are reached in the clear.
+    /// Our identity towards orderers. Without it they are reached without TLS.
     pub(super) tls: Option<TlsIdentity>,
     /// Where among the sources to begin, so that each attempt begins with another one.
     pub(super) attempt: usize,
@@ -46,7 +45,7 @@ pub(super) enum Outcome {
     IsConsenter,
     /// What was pulled is another chain than that of the join block. The ledger is worth nothing.
     OtherChain {
-        /// Who gave the newest block of it.
+        /// The source of its newest block.
         source: String,
     },
 }
@@ -81,7 +80,7 @@ impl Follower {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
         let channel = self.join.config.channel_id().clone();
         let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
-        // Who gave a block that does not fit, and who the newest one that is here.
+        // The sources that sent a block that does not fit, and the source of the newest stored block.
         let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
         let mut contradicting = BTreeSet::new();
         for turn in self.attempt.. {
@@ -98,7 +97,7 @@ impl Follower {
                 contradicting.clear();
                 newest_from = Some(endpoint.name().to_owned());
             }
-            // Whoever has waited for a silent source has had its pause.
+            // Waiting for a silent source counts as the pause.
             let is_prompt = position.next() > before || matches!(pulled, Err(PullEnd::Silent(_)));
             match pulled {
                 Ok(()) => continue,
@@ -113,7 +112,7 @@ impl Follower {
                         }
                     }
                     if matches!(end, PullEnd::Contradicted(_)) {
-                        // Every source has had its turn when one comes for the second time, and none went on with our chain.
+                        // When a source comes a second time, all have had their turn, and none continued our chain.
                         let is_again = !contradicting.insert(endpoint.name().to_owned());
                         if is_again && contradicting.len() > self.faults() {
                             anyhow::bail!("{end}: remove the channel here and join it again");
@@ -139,7 +138,7 @@ impl Follower {
             && !self.left.is_closed_at(&self.ledger, (position.next(), config.sequence()))
     }
 
-    /// How many of those who order the channel may lie.
+    /// How many of the channel's consenters may be malicious.
     fn faults(&self) -> usize {
         group_of(&self.join.config).map_or(0, |group| group.view().f())
     }

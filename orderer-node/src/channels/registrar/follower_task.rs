@@ -17,7 +17,7 @@ impl Inner {
     /// Follows a channel from now on. When the configuration names this node, it is ordered here.
     pub(super) fn follow(self: &Arc<Self>, follower: Follower) {
         let id = follower.join.config.channel_id().clone();
-        // Once the join block is here it is what came after it that counts, and made this node a follower.
+        // Once the join block is stored, a later configuration is what made this node a follower.
         let is_onboarding = follower.ledger.height() <= follower.join.number;
         let is_member =
             is_onboarding && group_of(&follower.join.config).is_ok_and(|group| self.keys.membership(&group).is_some());
@@ -80,7 +80,7 @@ async fn follow_to_the_end(registrar: Weak<Inner>, join: JoinBlock, follower: Fo
     let (ledger, attempt) = (Arc::clone(&follower.ledger), follower.attempt);
     let outcome = follower.run().await;
     let Some(inner) = registrar.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
+    // In a new task, because this one is aborted when its entry is replaced.
     tokio::spawn(async move {
         if let Ok(Outcome::OtherChain { source }) = &outcome {
             tracing::error!(channel = %join.config.channel_id(), source, attempt, "the chain pulled here is not that of the join block; begins again");
@@ -90,7 +90,7 @@ async fn follow_to_the_end(registrar: Weak<Inner>, join: JoinBlock, follower: Fo
     });
 }
 
-/// Somebody lies, or the administrator joined with a block of another chain: neither ends by hurrying.
+/// A source is malicious, or the join block is of another chain. Fast retries cure neither.
 fn pause_before(attempt: usize) -> Duration {
     Duration::from_secs(1 << attempt.min(6))
 }

@@ -1,7 +1,8 @@
-//! The groups that a channel has left, as far as this node knows: noted on its disk, and not forgotten with the channel.
+//! A durable record of the groups that a channel has left, which outlives the channel's removal.
 //!
-//! The folder of such a group may be deleted. If the channel is removed then and joined again from its first block, the group must not begin anew and
-//! order other blocks in the place of those that exist. What follows its stretch of the chain is fetched instead.
+//! The folder of such a group may be deleted. If the channel is then removed and joined again from its first block, the
+//! group must not start afresh and order other blocks in place of those that exist. The blocks after its span are
+//! fetched instead.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,12 +24,13 @@ pub(super) struct FormerGroups {
     settings: GroupSettings,
     /// Where the folders of groups are.
     groups: PathBuf,
-    /// The sequence of the configuration that was looked at last, and whether its group was one of these.
+    /// The config sequence that was checked last, and whether its group is closed.
     cached: Mutex<Option<(u64, bool)>>,
 }
 
 impl Inner {
-    /// The groups that the channel in this ledger has left, with these stretches of its chain among them. Reads and writes files.
+    /// The groups that the channel in this ledger has left, with these spans of its chain among them. Reads and writes
+    /// files.
     pub(super) fn former_groups(
         &self,
         id: &ChannelId,
@@ -42,7 +44,7 @@ impl Inner {
             noted.insert(note(ledger, span.group(&settings)?.id())?);
         }
         if noted.len() > known {
-            // Whoever loses its blocks with the power may still need the group.
+            // If a power loss took the blocks, the node would still need the group.
             ledger.sync()?;
             self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
         }
@@ -67,8 +69,8 @@ impl Inner {
 }
 
 impl FormerGroups {
-    /// Is there no way back into this one? One that still has certificates of later blocks to give, because these are here, takes its members
-    /// back if it has not ended and its folder is there. Reads files.
+    /// Is this group closed to the channel? If later blocks are here already, the group still has their certificates to
+    /// give: it stays open unless it has ended or its folder is gone. Reads files.
     pub(super) fn is_closed(&self, ledger: &Ledger, group: GroupId, has_later: bool) -> anyhow::Result<bool> {
         if self.noted.is_empty() {
             return Ok(false);
@@ -78,8 +80,7 @@ impl FormerGroups {
         Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
     }
 
-    /// The same of the one that orders the block of this number, which stands under the configuration of this sequence. Reads files whenever that is
-    /// another one.
+    /// The same for the group that orders block `next`, under config `sequence`. Reads files when the sequence changes.
     pub(super) fn is_closed_at(&self, ledger: &Ledger, (next, sequence): (u64, u64)) -> bool {
         if self.noted.is_empty() {
             return false;
@@ -100,7 +101,7 @@ impl FormerGroups {
     }
 }
 
-/// Behind the note of a group in which nobody is left.
+/// The suffix of the note of a group that has no running member left.
 const ENDED: &str = " ended";
 
 fn note(ledger: &Ledger, group: GroupId) -> anyhow::Result<String> {

@@ -1,5 +1,6 @@
-//! The ordering groups that this process hosts: started when the first channel of one is joined, shared by all channels of
-//! the same consenters.
+//! The ordering groups that this process hosts.
+//!
+//! A group starts when its first channel is joined. All channels with the same consenters share it.
 
 mod ending;
 mod inheritance;
@@ -49,11 +50,11 @@ pub struct HostingSetup {
     pub identity: Arc<SigningIdentity>,
     /// Shown to other nodes when this one connects to them.
     pub mesh_identity: TlsIdentity,
-    /// Where nodes are dialled that are not where the channels' configurations say.
+    /// Overrides of the addresses that the channels' configurations give for nodes.
     pub addresses: BTreeMap<String, String>,
-    /// Journals and checkpoints live in folders below this one,
+    /// Journals and checkpoints are stored in folders below this one.
     pub dir: PathBuf,
-    /// journals in folders below this one if there is one.
+    /// If set, journals are stored below this folder instead.
     pub journal_dir: Option<PathBuf>,
     /// Whether journals wait for the disk.
     pub durability: Durability,
@@ -63,11 +64,11 @@ pub struct HostingSetup {
     pub limits: Limits,
     /// What the members of groups share.
     pub settings: GroupSettings,
-    /// Checks what clients send.
+    /// Verifies clients' requests.
     pub verify: WorkPool,
-    /// Checks what the other members say.
+    /// Verifies the other members' messages.
     pub hear: WorkPool,
-    /// Signs.
+    /// Signs blocks.
     pub sign: WorkPool,
     /// Where links of other replicas come in.
     pub mesh_door: MeshAcceptor,
@@ -77,11 +78,11 @@ pub struct HostingSetup {
     pub faults: Faults,
 }
 
-/// The groups at work.
+/// The running groups.
 #[derive(Debug)]
 pub struct Hosting {
     setup: HostingSetup,
-    /// The last one that this node consents to.
+    /// The highest level that this node consents to.
     level: Level,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
@@ -101,13 +102,12 @@ struct Running {
 pub(super) struct Joining {
     /// The configuration of one of them.
     pub(super) config: ChannelConfig,
-    /// The group.
     pub(super) group: OrderingGroup,
     /// Our place in it.
     pub(super) membership: Membership,
     /// The channels that it orders.
     pub(super) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
-    /// Channels that it ordered before they moved: their blocks are read by members who come late.
+    /// Channels that it ordered before they moved. Late members still read their blocks.
     pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
     /// Whether envelopes wait for it.
     pub(super) arrival: Arrival,
@@ -122,18 +122,18 @@ pub(super) enum Arrival {
     Moving,
 }
 
-/// One group at work.
+/// One running group.
 #[derive(Debug)]
 pub struct HostedGroup {
     /// Our place in it.
     pub me: ReplicaId,
-    /// Its links.
+    /// Its links to the other members.
     pub mesh: MeshHandle,
     /// Its tasks.
     pub group: GroupHandle,
     /// The frontend of our own clients.
     pub frontend: Option<EmbeddedFrontend>,
-    /// What channels that moved have left over, and their new groups do not take yet.
+    /// Envelopes of moved channels that their new groups do not accept yet.
     pub(crate) spool: Arc<resubmission::Spool>,
 }
 
@@ -179,7 +179,7 @@ impl Hosting {
             }
         };
         let Some(frontend) = &hosted.frontend else {
-            // What it leaves over when it moves waits for its next group.
+            // Its resubmissions after a move wait for its next group.
             for (id, channel) in channels {
                 self.destinations.set(id, Destination { group: hosted.id(), way: None, channel });
             }
@@ -331,7 +331,7 @@ impl Hosting {
         let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
-        // What a channel leaves over in its old group is passed on by a frontend of the new one.
+        // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = if self.collects() || is_successor {
             let host = Arc::clone(&group.sessions);
             let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
@@ -375,7 +375,7 @@ impl HostedGroup {
         self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
     }
 
-    /// The members to which links stand in both directions, and this one.
+    /// This member and those that are linked with it in both directions.
     #[must_use]
     pub fn reached(&self) -> Voters {
         let mut reached = Voters::default();
@@ -413,7 +413,7 @@ fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
     Limits { instances_open_max: settings.window(), tentative: settings.is_tentative(), ..limits.clone() }
 }
 
-/// The folder, within that of a group, of what channels have left over and nobody takes yet.
+/// The folder of the resubmission spool, within that of a group.
 const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {

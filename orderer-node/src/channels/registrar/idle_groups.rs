@@ -1,11 +1,12 @@
-//! A group without channels ends, and starts again from its folder when somebody needs it.
+//! Ends groups that have no channels, until they are needed again.
 //!
 //! ```text
 //! at work --- its last channel leaves ---> at rest --- quiet for the rest time ---> ended
 //!    ^------------ a channel comes ---------' ^---- a member or a frontend asks ------'
 //! ```
-//! To the others a replica that ends has crashed, and one that starts again has recovered, so safety does not depend on anything here. All members
-//! count from the last decision or new link, and so end at nearly the same time. A group that has just ended does not hear those who are a moment later.
+//! To the others, a replica that ends has crashed and one that restarts has recovered, so safety depends on nothing
+//! here. All members count from the last decision or new link, and so end at nearly the same time. A group that has
+//! just ended ignores members that end a moment later.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -59,8 +60,8 @@ impl Inner {
         })
     }
 
-    /// A group that a channel of this node has moved from still owes an order to what it holds, and an answer to those who come late. Any other would not
-    /// be started with the node either.
+    /// A group that a channel of this node has moved from must still order the requests that it holds, and answer late
+    /// members. No other group would be started with the node either.
     async fn end(&self, group: GroupId, settled: InstanceId) {
         let is_former = self.is_former(group);
         let holds =
@@ -73,6 +74,6 @@ impl Inner {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a group that has ended hears nobody.
+/// How long a group that has ended ignores requests to restart.
 const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);

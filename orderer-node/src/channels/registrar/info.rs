@@ -1,4 +1,4 @@
-//! What is said of a channel to its administrator (contract, section 5).
+//! The state of a channel as its administrator sees it (docs/fabric-contract.md#participation-api).
 
 use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
@@ -15,8 +15,8 @@ impl Entry {
         }
     }
 
-    /// `collects`: does this node serve clients, and collect the certificates without which they get no block? Where it does not, a block that was
-    /// ordered is all there is.
+    /// `collects` says whether this node serves clients and so collects certificates. If it does, only certified blocks
+    /// count towards the height.
     pub(super) fn info(&self, id: &ChannelId, collects: bool) -> ChannelInfo {
         let height = |ledger: &Ledger| if collects { ledger.certified_height() } else { ledger.height() };
         let (relation, status, height) = match self {

@@ -1,4 +1,4 @@
-//! The block with which an administrator joins a channel, and whether this node is a consenter of it.
+//! The join block of a channel, with this node's membership in it.
 
 use std::sync::Arc;
 

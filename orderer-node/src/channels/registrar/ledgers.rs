@@ -1,5 +1,4 @@
-//! The ledgers of this node's channels on disk: opened, and thrown away when a channel is
-//! removed.
+//! Manages the ledger folders of this node's channels.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,7 +29,8 @@ impl Inner {
         Ok(ledger)
     }
 
-    /// Takes up these channels from the disk, each with its join block, side by side and in the same order. Takes long: not for a task.
+    /// Prepares these channels from their join blocks and ledgers in parallel, and returns them in the same order.
+    /// Blocks the thread.
     pub(super) fn prepare_all(&self, joined: Vec<(ChannelId, Bytes)>) -> Vec<(ChannelId, anyhow::Result<Prepared>)> {
         let (next, prepared) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(joined.len())));
         let prepare_some = || {
@@ -54,7 +54,7 @@ impl Inner {
         if prepared.is_ok() || ledger.damage().is_none() {
             return prepared;
         }
-        // It is in a file that was not read: now it will be.
+        // The damage is in a file that opening skipped. The next opening reads it.
         drop((prepared, ledger));
         self.prepare(join, 0, Arc::new(self.open_ledger(id)?))
     }

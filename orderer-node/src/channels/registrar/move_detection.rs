@@ -1,10 +1,12 @@
-//! A node that comes back when its channel has moved, and nobody of the old group is there any more: its folders were deleted, or this node was
-//! restored from a backup of long ago.
+//! Detects that a channel has moved when no member of its old group can say so.
 //!
-//! Where the group has no quorum for a while, or does not get on with the channel, this node asks the channel's orderers for the config blocks behind
-//! what it has. It believes no orderer: each of these blocks has to be signed as the configuration before it demands, and the one that names other
-//! consenters has to follow from the newest block here, header by header. Then it is the last that the group has ordered; nothing is left to do there,
-//! and the channel is followed to where it is ordered now.
+//! That happens if the group's folders were deleted, or this node was restored from an old backup.
+//!
+//! When the group has had no quorum for a while, or makes no progress with the channel, this node asks the channel's
+//! orderers for the config blocks after its own. It trusts none of them: each block must be signed as the configuration
+//! before it requires, and the one that names other consenters must be linked to our newest block, header by header.
+//! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
+//! consenters.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,14 +31,14 @@ use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 
-/// Looks out for as long as the group orders the channel here.
+/// Runs for as long as the group orders the channel here.
 pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
     let (mut missed, mut due) = (0, MISSED_MIN);
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = inner.upgrade() else { return };
-        // Before it is attached the group is being started. Too few of its members may still have the channel to certify its last block; and a group
-        // of nothing but members who came late knows of none.
+        // A group that is not attached yet is starting. Too few of its members may still have the channel to certify
+        // its last block, and a group of only late members does not know that block.
         let is_at_work =
             |hosted: &HostedGroup| hosted.has_quorum() && *channel.open.borrow() && channel.moved.borrow().is_none();
         if inner.hosting.find(group).is_none_or(|hosted| is_at_work(&hosted)) {
@@ -51,7 +53,7 @@ pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: Gro
         match inner.has_ended(&id, &channel, group).await {
             Ok(false) => {}
             Ok(true) => {
-                // Beside this task, which ends when its entry is replaced.
+                // In a new task, because this one is aborted when its entry is replaced.
                 tokio::spawn(async move { inner.follow_instead(&id, &channel, group).await });
                 return;
             }
@@ -65,7 +67,7 @@ pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: Gro
 impl Inner {
     /// Does any orderer prove that the channel has other consenters now? Then that is noted.
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
-        // Whoever takes a chain over gets later blocks from its group, if that is there.
+        // During a takeover, later blocks come from the group if it has a quorum.
         if is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum()) {
             return Ok(false);
         }
@@ -145,7 +147,7 @@ async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &Verifi
     }
     let mut config = known_config.clone();
     for number in numbers.into_iter().rev() {
-        // Where one liar can sign for all, nothing is proved.
+        // If one malicious node can satisfy the policy, the block proves nothing.
         if block_policy::flaw(&config).is_some() {
             return Ok(false);
         }
@@ -185,10 +187,10 @@ async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
     Ok(block)
 }
 
-/// How often a node looks whether it has a quorum.
+/// The interval of checking for a quorum.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often in a row it must have none before others are asked: at first, and after many questions in vain.
+/// Failed checks in a row before other orderers are asked: at first, and after many fruitless searches.
 const MISSED_MIN: u32 = 5;
 const MISSED_MAX: u32 = 300;
 

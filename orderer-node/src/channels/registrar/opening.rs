@@ -13,7 +13,8 @@ use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-/// How to ask the group of this stretch to open the channel. None if it has made blocks of it. Reads files.
+/// The command that votes to open the channel in this span's group. None if the group has made blocks of it. Reads
+/// files.
 pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
     let Tip { number, .. } = span.founded_at;
     if span.moves > 0 && ledger.height() > number + 1 {
@@ -26,7 +27,7 @@ pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> 
     Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
 }
 
-/// How to ask a group to go on with a channel after this block. Reads files.
+/// The command that votes to continue a channel after this block. Reads files.
 pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
     let Tip { number, header_hash } = tip;
     let read = |number: u64| -> anyhow::Result<Block> {
@@ -44,7 +45,7 @@ pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::R
     Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
 }
 
-/// No group opens a channel with a larger one.
+/// Refuses a config block that is too large for a group to open a channel with.
 fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
     let bytes = config_block.len();
     anyhow::ensure!(
@@ -54,8 +55,8 @@ fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
     Ok(config_block)
 }
 
-/// The digests of the envelopes ordered last up to this block, oldest first: what a group begins to remember with. Reads
-/// files.
+/// The digests of the envelopes ordered last up to this block, oldest first: the new group's initial duplicate filter.
+/// Reads files.
 fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
     let mut newest_first = Vec::new();
     for number in (1..=tip).rev() {

@@ -24,7 +24,8 @@ impl Inner {
             }
         }
         let mut former = Vec::new();
-        // As long as its last block lacks its certificate, the group before has work to do, and whoever follows pulls that block again.
+        // While its last block lacks a certificate, the previous group still has work to do, and a follower pulls that
+        // block again.
         let next = if self.hosting.collects() { ledger.certified_height() } else { ledger.height() };
         let left = if ledger.height() > join.number {
             let mut all = consenter_spans(&ledger)?;

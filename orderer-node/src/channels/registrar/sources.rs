@@ -1,4 +1,4 @@
-//! Where blocks of a channel can be had: the orderers that its configuration names, asked as a client asks them.
+//! The orderers that a channel's configuration names, as Deliver sources of blocks.
 
 use fabric_channel::ChannelConfig;
 use replica_host::tls::identity::TlsIdentity;
@@ -20,7 +20,7 @@ pub(super) fn sources(config: &ChannelConfig, tls: Option<&TlsIdentity>) -> Vec<
     sources
 }
 
-/// Who asks them.
+/// Signs our Deliver requests to them.
 pub(super) fn asker(config: &ChannelConfig, keys: &OurKeys, tls: Option<&TlsIdentity>) -> EnvelopeFactory {
     let factory = EnvelopeFactory::new(config.channel_id().clone(), keys.identity.as_ref().clone());
     match tls {

@@ -15,9 +15,9 @@ use crate::fault::is_of_later_release;
 use crate::operations::disk_space::is_lack_of_room;
 
 impl Inner {
-    /// Takes up the channels that were joined before the node started. Recovery of a group needs all of its channels at
-    /// once, those that have moved away included. A group that orders none of them any more starts too: there may be something
-    /// left over in it, and members who come late.
+    /// Resumes the channels that were joined before the node started. Recovering a group needs all its channels at
+    /// once, including those that have moved away. A group that orders none of them any more starts too: it may have
+    /// envelopes to resubmit, or late members to serve.
     pub(super) async fn take_up(self: &Arc<Self>, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<()> {
         let _change = self.change.lock().await;
         let mut groups: BTreeMap<GroupId, Joining> = BTreeMap::new();
@@ -42,9 +42,9 @@ impl Inner {
                     self.follow(*follower);
                     (former, None)
                 }
-                // Shown as failed, it would be removed and joined again.
+                // If it were shown as failed, the operator would remove it and join it again.
                 Err(error) if is_of_later_release(&error) => return Err(error),
-                // There will be, and the node waits for it.
+                // The node waits until there is disk space again.
                 Err(error) if is_lack_of_room(&error) => return Err(error),
                 Err(error) => {
                     self.leave_out(&id, &error);
@@ -61,14 +61,14 @@ impl Inner {
         Ok(())
     }
 
-    /// The others go on without a channel; what it lacks then is fetched when it can be taken up again.
+    /// The node continues without this channel. Its missing blocks are fetched when it can be resumed.
     fn leave_out(&self, id: &ChannelId, error: &anyhow::Error) {
         tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be taken up");
         self.fail(id, ConsensusRelation::Other, format!("it cannot be taken up: {error:#}"));
     }
 }
 
-/// Channels of one group come to it together.
+/// Collects the channels of one group, so that they are attached together.
 fn add_to(groups: &mut BTreeMap<GroupId, Joining>, joining: Joining) {
     match groups.entry(joining.group.id()) {
         std::collections::btree_map::Entry::Occupied(mut known) => known.get_mut().add(joining),

@@ -1,5 +1,7 @@
-//! Which channels this node's administrator has joined, on disk: the join block of each, and marks of removals that have
-//! begun. What is answered has been written before.
+//! The durable record of which channels the administrator has joined.
+//!
+//! It holds each join block, and a mark for each removal that has begun. Both are written before the request is
+//! answered.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -87,12 +89,12 @@ impl JoinStore {
     /// What became of the chain that was found here, if one was.
     pub(super) fn marked(&self, channel: &ChannelId) -> Result<Option<Mark>, DiskError> {
         let Some(bytes) = self.read_if_any(&file_name(channel, State::Marked))? else { return Ok(None) };
-        // It is written whole or not at all; what somebody else put there keeps the chain from being taken twice.
+        // The file is written atomically. Foreign content counts as spent, so that the chain is not taken over twice.
         Ok(Some(std::str::from_utf8(&bytes).ok().and_then(Mark::parse).unwrap_or(Mark::Spent)))
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        // Channels are taken up side by side, and all files are new under one name first.
+        // Channels are prepared in parallel, and all files share one temporary name.
         let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.replace(name, NEW, bytes)
     }
@@ -149,7 +151,7 @@ impl std::fmt::Display for Mark {
     }
 }
 
-/// Names of files end at 255 bytes, those of channels at 249: the longest have shorter endings.
+/// File names have at most 255 bytes and channel names 249, so the longest names get shorter suffixes.
 fn file_name(channel: &ChannelId, state: State) -> String {
     let (usual, short) = match state {
         State::Joined => (JOINED, JOINED),

@@ -1,7 +1,8 @@
-//! Under which settings the groups of this node were founded, on disk: one small file in the folder of each.
+//! Stores the settings that each group was founded with, in a small file in its folder.
 //!
-//! Other settings make another group, which knows nothing of what the one before has ordered (PROTOCOL.md, Settings). A node
-//! whose settings were changed would wait there for members that never come, so it says what is different instead.
+//! Other settings make another group, which knows nothing of what the previous one ordered
+//! (PROTOCOL.md#settings-that-members-share-replica-hostsrcsettingsrs). A node whose settings were changed would wait
+//! there for members that never come, so it reports the difference instead.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -48,7 +49,7 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
 
 /// The settings of another group of the same consenters that has worked here.
 fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSettings>> {
-    // Before there were settings nothing was noted: such a group has the plain id for its name.
+    // Groups from before there were settings have no such file, and are named by the plain id.
     let plain = groups.join(hex::encode(group.plain_id().0));
     if plain.exists() && !plain.join(FILE).exists() {
         return Ok(Some(GroupSettings::plain()));

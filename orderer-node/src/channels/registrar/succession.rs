@@ -1,11 +1,12 @@
-//! A channel moves to the group of other consenters (protocol.md, Succession).
+//! Moves a channel to the group of its new consenters (PROTOCOL.md#normal-phase).
 //!
 //! ```text
 //! the old group orders the config block -> its certificate is complete here -> the new group is started or joined
 //!    (envelopes are held from here ........................................ until enough of its members are in reach)
 //! ```
-//! The old group works on without the channel: what was acknowledged in it is ordered, and passed on to the new group
-//! ([`crate::execution::resubmission`]). A member that comes late finds its last blocks there. A node that is no consenter any more follows.
+//! The old group continues without the channel: it orders what it had acknowledged, which is then resubmitted to the
+//! new group ([`crate::execution::resubmission`]). A late member finds its last blocks there. A node that is no longer
+//! a consenter becomes a follower.
 
 use std::sync::{Arc, Weak};
 
@@ -81,7 +82,8 @@ impl Inner {
         Ok((Joining { config, group, membership, channels, former: Vec::new(), arrival }, channel))
     }
 
-    /// The groups that have ordered these stretches of a channel before, as far as they have worked here. `channel` is as it is ordered now.
+    /// The groups that have ordered these spans of a channel before, as far as they have worked here. `channel` is as
+    /// it is ordered now.
     pub(super) fn rejoin_former(
         &self,
         id: &ChannelId,
@@ -94,7 +96,7 @@ impl Inner {
         former.iter().enumerate().filter_map(rejoin).collect()
     }
 
-    /// With the last block that the group has ordered of the channel: it may not know that, if it was born again.
+    /// Tells the group its last block of the channel, which it does not know if it restarted from an empty state.
     fn rejoin_one(
         &self,
         id: &ChannelId,
@@ -121,7 +123,8 @@ impl Inner {
         Some(Joining { config, group, membership, channels, former, arrival })
     }
 
-    /// Brings a channel back to the groups that have ordered it before: members who come late find its old blocks there, with our signatures.
+    /// Attaches a channel to the groups that ordered it before, so that late members find its old blocks there, with
+    /// our signatures.
     pub(super) async fn rejoin_all_former(&self, id: &ChannelId, former: &[ConsenterSpan], channel: &JoinedChannel) {
         for joining in self.rejoin_former(id, former, Some(channel)) {
             let group = joining.group.id();
@@ -180,7 +183,7 @@ impl Joining {
     }
 }
 
-/// Says what operators should know of the channel's policy beside the settings of its group: now, and when it changes.
+/// Warns where the channel's policy does not suit its group's settings, now and after each change.
 async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
     let (mut sequences, mut said) = (channel.watch_sequence(), Vec::new());
     loop {
@@ -199,7 +202,7 @@ async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
     }
 }
 
-/// Where frontends serve clients they find out whether a channel takes envelopes; here its group does.
+/// Frontends normally find out whether a channel takes envelopes. Without one, the group's state decides.
 async fn open_without_clients(channel: Arc<JoinedChannel>) {
     let mut open = channel.open.subscribe();
     if open.wait_for(|is_open| *is_open).await.is_ok() {
@@ -207,11 +210,11 @@ async fn open_without_clients(channel: Arc<JoinedChannel>) {
     }
 }
 
-/// Shows a channel as failed whose group has another chain: an administrator removes it here, and joins the right one.
+/// Marks a channel as failed if its group has another chain. An administrator must remove it and join the right one.
 async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<JoinedChannel>) {
     channel.refused().await;
     let Some(inner) = inner.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
+    // In a new task, because this one is aborted when its entry is replaced.
     tokio::spawn(async move {
         let _change = inner.change.lock().await;
         let is_same = matches!(inner.entries().get(&id),
@@ -238,7 +241,7 @@ async fn wait_for_move(inner: Weak<Inner>, collects: bool, id: ChannelId, channe
         return;
     }
     let Some(inner) = inner.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
+    // In a new task, because this one is aborted when its entry is replaced.
     tokio::spawn(async move {
         inner.succeed(&id, &channel).await;
     });

@@ -1,11 +1,11 @@
-//! Taking the place of an orderer of Fabric: its chains are found below `FileLedger.Location` and go on here.
+//! Takes over the chains that a Fabric orderer left below `FileLedger.Location`.
 //!
 //! ```text
 //! block files -> every block verified -> our ledger -> mark "asking" -> join block     (at start, continued after a crash)
 //! the other members are asked for later blocks -> mark -> the group is asked to go on after the newest -> mark "open"
 //! ```
-//! The old files are never written to: without a block ordered here, the old orderer can be started again. A channel whose
-//! configuration does not name this node is followed.
+//! The old files are never written to: without a block ordered here, the old orderer can be started again. A channel
+//! whose configuration does not name this node is followed.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -30,8 +30,8 @@ use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
 
 impl Inner {
-    /// Joins the channels whose chains an orderer of Fabric left here. One that cannot be taken over is reported, and
-    /// does not keep the others from it. Takes long: not for a task.
+    /// Joins the channels whose chains a Fabric orderer left here. One that fails is logged and does not stop the
+    /// others. Blocks the thread.
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<()> {
         let began = Instant::now();
         for (id, dir) in chains(&self.data_dir)? {
@@ -102,7 +102,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Notes that nothing is to be made any more of what an orderer of Fabric left of a channel.
+    /// Notes that the Fabric orderer's files of this channel must not be used again.
     pub(super) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
         if self.store.marked(id)?.is_some() {
             self.store.mark(id, Mark::Spent)?;
@@ -111,7 +111,7 @@ impl Inner {
     }
 }
 
-/// Has the group take up a channel at the highest tip that its members have. Ends when it has.
+/// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
 pub(super) async fn ask_to_go_on(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
     let mut asking = Asking { id, group, channel, quorum_since: None, asked: None, said: None };
     let mut open = asking.channel.open.subscribe();
@@ -135,11 +135,11 @@ struct Asking {
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
-    /// Since when enough members say what they have.
+    /// Since when a quorum has been reporting its tips.
     quorum_since: Option<Instant>,
     /// The tip that the group was asked to go on after.
     asked: Option<Tip>,
-    /// When it was last said what is being waited for.
+    /// When the wait was last logged.
     said: Option<Instant>,
 }
 
@@ -162,7 +162,7 @@ impl Asking {
                 return Ok(());
             }
         }
-        // Who has as much to copy as this node, on a slower disk, comes later.
+        // A member with as much to copy on a slower disk comes later.
         let waited_for = SILENT_WAITED_FOR + inner.took_over_in.get().copied().unwrap_or_default() * 3;
         if !self.is_heard_enough(&hosted, &heard, waited_for) {
             self.say_what_is_waited_for(&heard);
@@ -180,7 +180,7 @@ impl Asking {
         Ok(())
     }
 
-    /// Nobody has more. Whoever does not answer for long, with a quorum of others there, is not waited for.
+    /// Has every member confirmed our tip? With a quorum of answers, silent members are waited for only `waited_for`.
     fn is_heard_enough(&mut self, hosted: &HostedGroup, heard: &Heard, waited_for: Duration) -> bool {
         let view = &hosted.group.sessions.view;
         let mut voters = heard.members;
@@ -212,12 +212,12 @@ impl Asking {
     }
 }
 
-/// What a ledger and a mark say of a channel that this node orders.
+/// Is the group still to be asked to continue a chain that was taken over?
 pub(super) fn is_asking(mark: Option<Mark>) -> bool {
     matches!(mark, Some(Mark::Asking(_)))
 }
 
-/// Did others make blocks of the stretch that begins after block `founded_at`?
+/// Did others make blocks of the span that begins after block `founded_at`?
 pub(super) fn is_taken_over(mark: Option<Mark>, ledger: &Ledger, founded_at: u64) -> bool {
     match mark {
         Some(Mark::Asking(last)) => last.min(ledger.height()) >= founded_at,
@@ -229,9 +229,8 @@ pub(super) fn is_taken_over(mark: Option<Mark>, ledger: &Ledger, founded_at: u64
 /// How often the other members are asked.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One line at most of progress in this time.
+/// The least time between log lines about progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a member is waited for that does not say which blocks it has, while a quorum says it. Longer if there was much to
-/// copy.
+/// How long a silent member is waited for once a quorum has answered. Extended if there was much to copy.
 const SILENT_WAITED_FOR: Duration = Duration::from_secs(60);

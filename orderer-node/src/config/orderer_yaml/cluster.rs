@@ -1,4 +1,4 @@
-//! TLS sections, and who listens to whom with which certificate.
+//! Resolves the TLS settings of the listeners.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Collects [`Settings`] from the tree of the file and from the environment, and notes what means nothing.
+//! Collects [`Settings`] from the file and the environment, with notices about unknown or ignored keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Why an `orderer.yaml` cannot be used, and where something was said.
+//! The errors of reading `orderer.yaml`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -36,15 +36,15 @@ pub enum OrdererYamlError {
     /// The file cannot be read.
     #[error("cannot read configuration {}: {source}", path.display())]
     Read {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
-        /// Why.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The file is not YAML of the right shape.
     #[error("{}:{line}: {why}", path.display())]
     Form {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,

@@ -1,6 +1,7 @@
-//! The keys of `orderer.yaml`: which there are, which this node reads, and why the others mean nothing to it.
+//! The table of the keys of `orderer.yaml`, with the reason for each that this node ignores.
 //!
-//! Names and meanings are Fabric's (contract 7.1), of v3 and what v1.4 to v2.5 had besides; `BFT` is our own section.
+//! Names and meanings are Fabric's (docs/fabric-contract.md#orderer-settings), of v3 and what v1.4 to v2.5 had besides;
+//! `BFT` is our own section.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -52,7 +53,7 @@ pub(super) enum Place {
     Ignored(Reason),
 }
 
-/// What stands under this name in a section (`""` for the whole file), whatever the case of the name.
+/// What this name means in a section (`""` for the whole file), whatever the case of the name.
 pub(super) fn within(section: &str, name: &str) -> Option<Place> {
     let path = join(section, name);
     let same = |known: &str| known.eq_ignore_ascii_case(&path);
@@ -65,11 +66,11 @@ pub(super) fn within(section: &str, name: &str) -> Option<Place> {
     if let Some(section) = SECTIONS.iter().find(|known| same(known)) {
         return Some(Place::Section(section));
     }
-    // What a consensus plugin wants to know stands here without a scheme.
+    // The keys of a consensus plugin have no fixed schema.
     section.eq_ignore_ascii_case("Consensus").then_some(Place::Ignored(Reason::Raft))
 }
 
-/// The names that may stand in a section.
+/// The names that a section may contain.
 pub(super) fn names_in(section: &str) -> BTreeSet<&'static str> {
     let below = |path: &'static str| match section {
         "" => Some(path),

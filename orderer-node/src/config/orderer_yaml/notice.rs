@@ -1,11 +1,11 @@
-//! What an operator should know about his configuration that does not keep the node from starting.
+//! Remarks on a configuration that do not keep the node from starting.
 
 /// One thing to say, in the log, once per start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// How much it matters.
     pub weight: Weight,
-    /// The sentence.
+    /// The text of the log line.
     pub text: String,
 }
 
@@ -27,7 +27,7 @@ impl Notice {
         Self { weight: Weight::Information, text: text.into() }
     }
 
-    /// Says it in the log.
+    /// Writes it to the log.
     pub fn log(&self) {
         match self.weight {
             Weight::Warning => tracing::warn!(target: TARGET, "{}", self.text),

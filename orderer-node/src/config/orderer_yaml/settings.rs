@@ -1,4 +1,4 @@
-//! What was written, in the file and over it in the environment, by key; and typed readings of it.
+//! Typed access, by key, to the values of the file and the environment.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,13 +1,13 @@
-//! YAML text as a tree whose values are text, as they were written, with the lines they stand on.
+//! YAML text as a tree whose values are text, as they were written, with the lines they are on.
 //!
-//! What a value means depends on its key, so nothing is guessed here: `true`, `7050` and `1 MB` are text. Only "nothing" is
-//! recognised. Size, depth and the number of values are bounded; aliases count as what they stand for.
+//! What a value means depends on its key, so nothing is guessed here: `true`, `7050` and `1 MB` are text. Only
+//! "nothing" is recognised. Size, depth and the number of values are bounded; aliases count as what they stand for.
 
 use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
-/// A value and the line it stands on, from 1.
+/// A value and its line, from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub line: usize,

@@ -1,4 +1,4 @@
-//! The `[ordering]` section: the limits of the protocol that an operator may set, and what the members of a group share.
+//! The `[ordering]` section of the TOML form.
 
 use std::time::Duration;
 

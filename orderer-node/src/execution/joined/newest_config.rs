@@ -1,8 +1,8 @@
 //! The newest configuration of a channel that is known at this node.
 //!
-//! That is most often the one in force. But a config block may be in the ledger a moment earlier, and after a restart until this node
-//! has caught up with itself; and where blocks are missing the state is ahead of the ledger. The later one of both counts for whoever
-//! reads, so that nobody is sent the block that has removed him.
+//! Usually that is the one in force. But the ledger may hold a config block a moment earlier, and after a restart until
+//! the replay has caught up; and the state is ahead of a ledger that lacks blocks. Readers are checked against the
+//! later of the two, so that none is sent the block that removes it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -44,7 +44,7 @@ impl JoinedChannel {
 }
 
 impl Looked {
-    /// Whoever cannot read the ledger can give nothing out of it either.
+    /// A failed read is harmless: an unreadable ledger serves no blocks either.
     fn look(&mut self, ledger: &Ledger) {
         let height = ledger.height();
         if height == self.height {
@@ -60,7 +60,7 @@ impl Looked {
     }
 }
 
-/// The number of the config block under which the block after this one stands.
+/// The number of the config block that governs the block after this one.
 fn config_block_of(block: &StoredBlock) -> Option<u64> {
     if block.config {
         return Some(block.number);

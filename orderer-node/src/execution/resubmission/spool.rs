@@ -1,6 +1,8 @@
-//! What cannot be passed on for now, on the disk. It holds back no checkpoint there: the old group still orders its other channels.
+//! The on-disk spool of envelopes that cannot be resubmitted yet.
 //!
-//! One file holds what one command has left over, as that command, behind a checksum. It goes once the channel has taken it.
+//! Spooled envelopes hold back no checkpoint, which matters because the old group still orders its other channels. Each
+//! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,14 +17,14 @@ use sha2::{Digest as _, Sha256};
 
 use super::Envelopes;
 
-/// The folder of one group. Everything in here reads or writes files.
+/// The spool folder of one group. Its methods do file I/O.
 #[derive(Debug)]
 pub struct Spool {
     /// How long a new group may take before something waits here, and how often it is tried from here.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
     files: Mutex<BTreeMap<u64, File>>,
-    /// The number of the next one. Held by whoever writes it.
+    /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
 }
 
@@ -30,12 +32,12 @@ pub struct Spool {
 struct File {
     channel: ChannelId,
     bytes: u64,
-    /// Of all its bytes: after a restart the same comes up again.
+    /// Of the whole file, because a restart replays the same envelopes.
     digest: [u8; 32],
 }
 
 impl Spool {
-    /// Opens the folder. Files that nobody can read are left where they are: the other members pass on what is in them.
+    /// Opens the folder. Unreadable files are left alone: the other members resubmit their content.
     ///
     /// # Errors
     /// The disk fails.
@@ -66,7 +68,7 @@ impl Spool {
         waiting
     }
 
-    /// Makes envelopes durable. Says no where there are too many already.
+    /// Makes envelopes durable. Returns false if the spool is full.
     pub(super) fn keep(&self, envelopes: &Envelopes) -> Result<bool, DiskError> {
         let encoded = encode(envelopes);
         let new = File::new(envelopes.channel.clone(), &encoded);
@@ -156,7 +158,7 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
     }
 }
 
-/// Bytes that one group may keep so. What is beyond them holds back its checkpoints.
+/// Bytes that one group may spool. Envelopes beyond this hold back its checkpoints.
 const SPOOL_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";

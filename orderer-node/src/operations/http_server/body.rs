@@ -42,7 +42,7 @@ async fn collect(mut body: Body, bytes_max: usize) -> Result<Bytes, BodyError> {
     Ok(collected.freeze())
 }
 
-/// Takes what a client is still sending and forgets it: one that cannot get rid of its request would never read the answer.
+/// Reads and discards the rest of a body. A client that cannot finish sending would never read the answer.
 async fn discard(mut body: Body, mut bytes_max: usize) {
     while let Some(Ok(frame)) = body.frame().await {
         match bytes_max.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {

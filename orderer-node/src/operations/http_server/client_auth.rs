@@ -1,4 +1,4 @@
-//! Who asks: what a handler can know of the connection that a request came on.
+//! What a handler knows about the client of a request.
 
 use std::net::SocketAddr;
 
@@ -14,12 +14,12 @@ pub struct Visitor {
     pub peer: SocketAddr,
     /// Does the connection run over TLS?
     pub is_tls: bool,
-    /// Has it shown a certificate? One that was shown has been judged in the handshake.
+    /// Has it presented a certificate? If so, the handshake has verified it.
     pub has_certificate: bool,
 }
 
-/// A layer for paths that want a client certificate where there is TLS: 401 without one. On a server without TLS everybody
-/// may ask (contract 6).
+/// A layer for paths that want a client certificate where there is TLS: 401 without one. On a server without TLS every
+/// client is served (docs/fabric-contract.md#operations-endpoint).
 pub async fn require_certificate(request: Request, next: Next) -> Response {
     let visitor = request.extensions().get::<Visitor>();
     if visitor.is_some_and(|visitor| visitor.is_tls && !visitor.has_certificate) {

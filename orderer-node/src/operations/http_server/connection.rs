@@ -99,7 +99,8 @@ impl Deadline {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + time;
     }
 
-    /// Whoever puts it off meanwhile is heard when the old one comes. Only a stop brings it forward, and asks anew.
+    /// An extension is noticed when the old deadline passes. Only a stop shortens the deadline, and it calls this
+    /// again.
     async fn passed(&self) {
         loop {
             let at = *self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! TLS of an HTTP server, as the sections `Admin.TLS` and `Operations.TLS` of `orderer.yaml` describe it (contract 7.1).
+//! TLS of an HTTP server, as the sections `Admin.TLS` and `Operations.TLS` of `orderer.yaml` describe it
+//! (docs/fabric-contract.md#orderer-settings).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ impl HttpTls {
         Ok(Self { identity, client_auth_required, client_root_cas: authorities, time_shift: Duration::ZERO })
     }
 
-    /// Takes certificates of clients too that were good so long ago.
+    /// Also accepts client certificates that were valid this long ago.
     #[must_use]
     pub const fn looking_back(mut self, time_shift: Duration) -> Self {
         self.time_shift = time_shift;

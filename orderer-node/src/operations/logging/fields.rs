@@ -53,13 +53,14 @@ impl Fields {
     }
 }
 
-/// A text that stands in one word: in quotes if it would not otherwise.
+/// A text as one word, quoted if necessary.
 pub(super) fn quoted(text: &str) -> String {
     let is_word = !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && !matches!(c, '"' | '=' | '\\'));
     if is_word { text.to_owned() } else { json_text(&Value::from(text)) }
 }
 
-/// JSON in one line. What JSON leaves as it is and lines do not bear can only stand in its texts, where this is the same character.
+/// JSON in one line. Characters that are unfit for a log line can occur only inside strings, where an escape means the
+/// same.
 pub(super) fn json_text(value: &Value) -> String {
     let escape = |out: &mut String, unfit: char| _ = write!(out, "\\u{:04x}", u32::from(unfit));
     escaped(value.to_string().into(), escape).into_owned()

@@ -41,7 +41,7 @@ pub(super) enum Colour {
     Reset,
 }
 
-/// A verb that nobody can follow.
+/// A verb with an invalid option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'%{{{verb}:{option}}}' is not a format: {expected}")]
 pub struct FormatError {

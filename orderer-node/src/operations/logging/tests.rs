@@ -89,7 +89,7 @@ fn logfmt_quotes_what_is_not_one_word() {
     assert!(lines[0].contains(" level=info name=msp caller="), "{lines:?}");
 }
 
-/// Nodes, clients and certificates say things that are logged.
+/// Logged text can come from nodes, clients and certificates.
 #[test]
 fn whatever_others_say_an_event_is_one_line_in_every_format() {
     let said = "no\n2026-11-22 00:00:00.000 UTC 0007 ERRO forged\r\u{1b}[31m\u{85}\u{202e}";

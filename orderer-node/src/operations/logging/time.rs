@@ -140,7 +140,7 @@ impl Civil {
     }
 }
 
-/// Elements of Go's reference time; of two that begin alike the longer stands first.
+/// Elements of Go's reference time; of two that begin alike the longer comes first.
 const ELEMENTS: &[&str] = &[
     "2006", "January", "Jan", "Monday", "Mon", "MST", "Z07:00", "Z0700", "-07:00", "-0700", "-07", "_2", "01", "02",
     "03", "04", "05", "06", "15", "PM", "pm", "1", "2", "3", "4", "5",

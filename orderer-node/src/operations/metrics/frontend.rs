@@ -121,7 +121,7 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
     );
 }
 
-/// What is held against a node, each with a word for labels.
+/// A node's misbehaviour counts, each with its label.
 fn misbehaviour_counts(node: &NodeCounters) -> [(&'static str, u64); 7] {
     [
         ("bad_signature", node.wrong_signatures),

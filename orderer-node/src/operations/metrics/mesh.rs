@@ -1,4 +1,4 @@
-//! Connections with other nodes, and what was turned away at the doors.
+//! Metrics of the connections with other nodes, including those refused.
 
 use replica_host::mesh::PeerCounters;
 

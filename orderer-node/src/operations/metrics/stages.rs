@@ -4,7 +4,7 @@ use replica_host::stages::StageReport;
 
 use super::families::{Families, Sample};
 
-/// What no stage claims is no series of its own: it is the difference, and a visit that is under way would make it fall.
+/// Time outside all stages has no series: it is the difference, and a visit in progress would make it fall.
 pub(super) fn render(families: &mut Families, report: &StageReport) {
     let seconds = |nanoseconds: u64| nanoseconds as f64 / 1e9;
     families.counter(

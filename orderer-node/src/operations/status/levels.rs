@@ -1,4 +1,4 @@
-//! The level of a group, and who keeps it from rising.
+//! The level of a group, with the members that keep it from rising.
 
 use blockcutter::Level;
 use mod_smart::ReplicaId;
@@ -17,7 +17,7 @@ pub(super) struct LevelReport {
     members: Vec<MemberLevels>,
 }
 
-/// What a member has not said is missing.
+/// A field is missing if the member has not announced it.
 #[derive(Debug, Serialize, Deserialize)]
 struct MemberLevels {
     id: u32,

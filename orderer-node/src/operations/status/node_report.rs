@@ -24,8 +24,8 @@ pub struct NodeReport {
     pub traffic: Vec<TrafficSnapshot>,
     /// The groups at work.
     pub groups: Vec<GroupReport>,
-    /// The groups that order no channel of this node any more, by the first digits of their ids. Who of their members is
-    /// there is of no concern.
+    /// The groups that order no channel of this node any more, by the first digits of their ids. It does not matter
+    /// which of their members are up.
     pub resting: Vec<String>,
     /// What waits on the disk for the new groups of channels that moved.
     pub left_over: Vec<LeftOverReport>,
@@ -39,12 +39,12 @@ pub struct NodeReport {
     pub stages: StageReport,
 }
 
-/// What a channel has left over in a group, and its new one does not take yet.
+/// Spooled envelopes of a moved channel that its new group does not accept yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeftOverReport {
     /// The group, by the first digits of its id.
     pub group: String,
-    /// The channel.
+    /// The channel's name.
     pub channel: String,
     /// Ordered commands whose envelopes wait.
     pub commands: usize,
@@ -61,7 +61,7 @@ impl LeftOverReport {
 /// What is told about one group.
 #[derive(Clone, Debug)]
 pub struct GroupReport {
-    /// Where its replica stands.
+    /// The status of its replica.
     pub ordering: OrderingReport,
     /// What was executed.
     pub execution: ApplicationCounts,

@@ -1,4 +1,4 @@
-//! Where the replica of a group stands, and who else is in the group.
+//! The status of a group's replica, with the group's members.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -28,7 +28,7 @@ pub struct OrderingReport {
     pub settings: GroupSettings,
     /// Its members, in replica order.
     pub members: Vec<MemberReport>,
-    /// Do links stand in both directions with so many that they and we are a quorum?
+    /// Do we form a quorum with the members that are linked in both directions?
     pub has_quorum: bool,
     /// The regency our replica is in.
     pub regency: u64,
@@ -42,7 +42,7 @@ pub struct OrderingReport {
     pub is_silent: bool,
     /// Is it taking over a state, because the log no longer leads to that of the others?
     pub is_transferring: bool,
-    /// Who leads it.
+    /// The replica number of the leader.
     pub leader: u16,
     /// The last instance delivered here.
     pub delivered: u64,
@@ -60,9 +60,9 @@ pub struct OrderingReport {
     pub pending_bytes: usize,
     /// How long the one that waits longest has waited, in milliseconds.
     pub pending_age_ms: Option<u64>,
-    /// Frontend sessions that stand.
+    /// Open frontend sessions.
     pub sessions: usize,
-    /// Requests refused before the replica heard of them.
+    /// Requests refused before they reached the replica.
     pub requests_refused: u64,
     /// Misbehaviour seen.
     pub misbehaviour: Vec<MisbehaviourReport>,
@@ -80,7 +80,7 @@ pub struct MemberReport {
     pub address: String,
     /// Is it this node?
     pub is_us: bool,
-    /// Do links with it stand in both directions?
+    /// Is it linked with us in both directions?
     pub is_linked: bool,
     /// Votes of it that arrived here.
     pub votes: u64,
@@ -100,11 +100,11 @@ pub struct RegencyChangeReport {
 /// Something that no correct replica does, and how often it was seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MisbehaviourReport {
-    /// Who.
+    /// The replica that misbehaved.
     pub replica: u16,
-    /// What.
+    /// The kind of misbehaviour.
     pub what: String,
-    /// How often.
+    /// How often it was seen.
     pub count: u64,
 }
 

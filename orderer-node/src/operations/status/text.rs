@@ -1,4 +1,4 @@
-//! The report for a person at a terminal: what runs, who leads, who is missing, what was seen.
+//! The status report as text for a terminal.
 
 use std::fmt::Write as _;
 
@@ -221,7 +221,7 @@ fn duration(ms: u64) -> String {
     }
 }
 
-/// Some of it are the words of other nodes. Writing to a string cannot fail.
+/// Some of the text comes from other nodes. Writing to a string cannot fail.
 fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
     let _ = writeln!(out, "{}", printable(&text.to_string()));
 }

@@ -1,4 +1,4 @@
-//! The blocks of one section: asked for ahead, judged side by side, stored one after the other.
+//! The pipeline that takes the blocks of one section from a source into the ledger.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,9 +31,10 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Hears from one source after the other what these blocks are signed over, until that is clear. Whoever fails is asked once more.
+    /// Asks one source after another for the metadata values of these blocks, until the values are known. A source that
+    /// fails is asked once more.
     async fn collect_votes(&mut self, blocks: Range<u64>) {
-        // The answers to what was asked ahead are for nothing.
+        // The answers to pipelined requests are no longer needed.
         self.hang_up();
         let mut failed: Vec<usize> = (0..self.shared.sources.len()).collect();
         for round in 0..VOTE_ROUNDS {
@@ -81,14 +82,14 @@ impl ChannelCatchUp {
         let rules = off_task(&self.store, move |store| store.rules_after(from - 1)).await??;
         let mut flow = Flow::new(from, rules);
         let taken = self.take(section, &mut flow).await;
-        // What came before something failed is as good as ever.
+        // Blocks that arrived before a failure are still valid.
         while let Some(verified) = flow.verified().await {
             self.put(&mut flow, verified).await?;
         }
         taken
     }
 
-    /// Asks, hears and stores until nothing more is asked of this source.
+    /// Requests, receives and stores until no request to this source is outstanding.
     async fn take(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         loop {
             self.ask_ahead(section, flow).await?;
@@ -107,7 +108,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Asks for as much as may be asked for ahead. Another source is asked when nothing is left to come from this one.
+    /// Fills the pipeline. The source changes only when nothing more is expected from the current one.
     async fn ask_ahead(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         while let Some(blocks) = flow.next_ask(section.top(), self.usual_block_bytes) {
             if !flow.is_under_way() {
@@ -136,7 +137,7 @@ impl ChannelCatchUp {
         let expected = section.expected(given.number).filter(|expected| flow.awaits(expected.number));
         let expected = expected.ok_or_else(out_of_place)?;
         let bytes = given.body.len();
-        // Leaning towards the large ones.
+        // The estimate is biased towards large blocks.
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
@@ -153,7 +154,7 @@ impl ChannelCatchUp {
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
         self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.patience_min);
         if answered.is_cut_short {
-            // The answers to the asks behind it would be for nothing.
+            // The answers to the requests behind it are no longer needed.
             self.hang_up();
         }
         Ok(())
@@ -191,10 +192,10 @@ impl ChannelCatchUp {
     }
 }
 
-/// How often a source that gives nothing is asked what blocks are signed over.
+/// How often a failing source is asked for metadata values.
 const VOTE_ROUNDS: usize = 2;
 
-/// Hashing and verifying costs more processor time than anything else here, and one block does not need another for it.
+/// Hashing and verifying cost most of the processor time here, and blocks are independent of each other.
 async fn verify_block(
     verify: WorkPool,
     store: Arc<BlockStore>,
@@ -206,7 +207,7 @@ async fn verify_block(
     verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
 }
 
-/// Files are read and written beside the task.
+/// Runs file I/O on a blocking thread.
 async fn off_task<T: Send + 'static>(
     store: &Arc<BlockStore>,
     work: impl FnOnce(&BlockStore) -> T + Send + 'static,

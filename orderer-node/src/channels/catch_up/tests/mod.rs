@@ -127,7 +127,7 @@ async fn what_came_before_a_connection_broke_is_stored() {
     assert_eq!(node.catch_up.report().retries, 2, "three blocks each time");
 }
 
-/// Each liar is asked first, and everybody else is honest.
+/// Each malicious source is asked first; all others are honest.
 async fn with_liar(manners: Manners, held_against_it: impl Fn(&frontend_shim::links::counters::NodeCounters) -> u64) {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
@@ -488,7 +488,7 @@ async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a
     assert_eq!(node.catch_up.report().sources[0].wrong_signatures, 0);
 }
 
-/// Found by reading: a node that came back signed what nobody else did, and with one member silent no later block was certified.
+/// A returning node must sign the same value as the others, or no later block is certified while one member is silent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_without_a_certificate_is_signed_over_what_its_makers_signed_whoever_lies_about_it() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! Sources: the real door, and liars who know the chain and give out something else.
+//! Test sources: the real block server, and malicious ones that know the chain but send something else.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::sessions::{self, Caller, SessionHost};
 pub(super) enum Manners {
     /// As the program does.
     Honest,
-    /// Honest and far away: it hears of every ask a moment later, and so many of them waited at most.
+    /// Honest and distant: it receives each request a moment later. Counts the most requests outstanding.
     Far(Arc<AtomicU64>),
     /// The same, and what is read from it is counted.
     Counted(Arc<InFlight>),

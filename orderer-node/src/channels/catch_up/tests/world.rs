@@ -1,4 +1,4 @@
-//! A group of four with a chain of signed blocks, nodes that give it out as real ones do, and nodes that lie.
+//! A group of four with a chain of signed blocks, served by honest or malicious nodes.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -205,7 +205,7 @@ impl World {
         ledger.certify(number, signatures_slot(value.clone(), replicas.iter().map(sign).collect())).unwrap();
     }
 
-    /// Our node over this ledger, with these replicas to read from, and little patience.
+    /// Our node over this ledger, with these replicas to read from, and short timeouts.
     pub(super) fn node(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>) -> Node {
         let limits = CatchUpLimits {
             patience_min: Duration::from_millis(300),
@@ -281,7 +281,7 @@ impl World {
         })
     }
 
-    /// The ledger holds the same chain as the other one up to here, and every certificate is one that peers believe.
+    /// The ledger holds the same chain as the other one up to here, and every certificate is one that peers accept.
     pub(super) fn check(&self, ledger: &Ledger, truth: &Ledger, height: u64) {
         let verifier = BlockVerifier::new(&self.config);
         for number in 1..height {

@@ -1,4 +1,4 @@
-//! How a group is stopped while the node goes on, and started again. When, is told in `registrar/rest.rs`.
+//! The shutdown and restart of one group in a running node. `registrar/idle_groups.rs` decides when.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -28,11 +28,11 @@ pub(super) struct Origin {
     pub(super) channels: JoinedChannels,
     /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
     pub(super) directory: Arc<Directory>,
-    /// What was left over up to this instance has been passed on.
+    /// The envelopes up to this instance have been resubmitted.
     pub(super) settled: InstanceId,
 }
 
-/// A group that has ended, and is started for those who ask.
+/// A group that has ended and restarts on demand.
 #[derive(Debug)]
 pub(super) struct OnCall {
     pub(super) origin: Origin,
@@ -55,7 +55,7 @@ impl Hosting {
         }
     }
 
-    /// Is anything that channels have left over in this group not passed on yet?
+    /// Does this group have envelopes that are not resubmitted yet?
     pub(in crate::channels::registrar) fn has_resubmissions(&self, hosted: &HostedGroup) -> bool {
         let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way());
         is_under_way || !hosted.spool.waiting().is_empty()
@@ -88,7 +88,7 @@ impl Hosting {
         }
     }
 
-    /// Starts the groups that were asked for since the last call, unless they have ended less than this time ago.
+    /// Restarts the groups that were requested since the last call, unless they ended less than `restart_delay` ago.
     pub(in crate::channels::registrar) async fn start_wanted(&self, restart_delay: Duration) {
         let wanted = |on_call: &mut OnCall| {
             (on_call.mesh.take_knock() && on_call.since.elapsed() >= restart_delay).then(|| {
@@ -104,7 +104,7 @@ impl Hosting {
 
     /// What a group that has ended would be started with.
     pub(super) fn on_call(&self, group: GroupId) -> Option<Origin> {
-        // Without its folder it would be born again.
+        // Without its folder it would start from an empty state.
         Some(self.ended().get(&group)?.as_ref()?.origin.clone()).filter(|_| self.has_worked(group))
     }
 
@@ -138,7 +138,7 @@ impl Hosting {
     }
 }
 
-/// Longer than a request waits for its configuration, or a left-over for its new group.
+/// Longer than a request waits for its configuration, or a resubmission for its new group.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);

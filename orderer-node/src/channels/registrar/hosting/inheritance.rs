@@ -1,7 +1,8 @@
 //! A channel takes its level along when it moves.
 //!
-//! Members that come with the channel say which level it had. Whoever hears that from so many that one of them is correct says it too, and consents to
-//! that level whatever its own setting is. The group then rises as any other does, so a member whose release lacks the level still holds it back.
+//! Members that come with the channel announce which level it had. A member that receives this from `f + 1` members
+//! announces it too, and consents to that level whatever its own setting is. The group then rises as usual, so a member
+//! whose release lacks the level still holds it back.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +32,7 @@ impl Hosting {
         }
     }
 
-    /// What was inherited before this start. If that is lost, the others tell it again.
+    /// The level inherited before this start. If the file is lost, the others announce it again.
     pub(super) fn inherited(&self, group: GroupId) -> Level {
         let text = std::fs::read_to_string(self.inheritance_folder(group).join(FILE)).unwrap_or_default();
         text.trim().parse().map_or(Level::FIRST, Level).clamp(Level::FIRST, Level::HIGHEST)
