@@ -1,25 +1,26 @@
-//! Checkpoints on disk: the state after an instance, from which recovery starts, and which joiners are given.
+//! Checkpoints on disk: the state after an instance, for recovery and for state transfer.
 //!
-//! A checkpoint is one file with the state, and beside it, as soon as a quorum has signed that state, one with the
-//! certificate. The newest state that verifies is the one that counts. The newest two are kept, because the newest may
-//! turn out to be damaged when it is needed, and a joiner may be reading the older one. So is the newest stable state,
-//! however old: the journal was cut for it, and the group may need a joiner before a newer one can become stable.
+//! A checkpoint is one file with the state and, once a quorum has signed that state, a second file with the
+//! certificate. The newest state that verifies is used. The newest two are kept, because the newest may turn out to be
+//! damaged, and a joining replica may be reading the older one. The newest stable state is kept too, however old: the
+//! journal was truncated for it, and the group may need a joining replica before a newer one can become stable.
 //!
 //! # What a loss of power leaves behind
 //!
-//! A state of our own is saved once every block it speaks of is synced in its ledger. One that was taken over from others
-//! is taken up by the application at once, in its place in the order, and saved in these steps; the replica hears of it, and
-//! decisions are delivered again, after the third. Blocks that the ledgers lack are fetched beside all of them:
+//! Our own state is saved once the application has flushed the data that it refers to (for example, the blocks of a
+//! ledger). A transferred state is restored in the application at once, in its place in the order, and saved in the
+//! steps below. The replica is told, and delivery resumes, after the third. The application fetches missing data
+//! concurrently with all of them:
 //!
 //! 1. The certificate is durable. *Lost power before or after it:* a certificate without a state means nothing; it is
-//!    cleared away by a later saving. Recovery starts from the older state and the journal, and the transfer begins again.
-//!    Blocks that a ledger holds already are compared when they are cut again.
+//!    cleared away by a later saving. Recovery starts from the older state and the journal, and the transfer begins
+//!    again. The application compares what it has stored already with what it executes again.
 //! 2. The state is durable under its name. *Lost power after it:* recovery starts from it. What the journal says of
-//!    instances up to it is passed over, and so is the gap between the two. Ledgers that end before the blocks it
-//!    speaks of fetch what they lack, before and while they take new blocks.
+//!    instances up to it is skipped, and so is the gap between the two. The application fetches the data that the state
+//!    refers to, before and while it executes new decisions.
 //! 3. The older states are forgotten. *Lost power after it, or in the middle:* more files than needed.
-//! 4. The ledgers have fetched what they lacked. *Lost power in the middle:* they go on where they stand. Until then no state of
-//!    our own is saved, so this one is what recovery starts from.
+//! 4. The application has fetched its missing data. *Lost power in the middle:* it resumes the fetch. Until then no
+//!    state of our own is saved, so this one is what recovery starts from.
 
 mod file;
 
@@ -47,7 +48,7 @@ pub struct Checkpoint {
     pub application: Bytes,
 }
 
-/// The checkpoints of one ordering group. Any thread may use it; all of it blocks.
+/// The checkpoints of one ordering group. Any thread may use it; every method blocks.
 #[derive(Debug)]
 pub struct CheckpointStore {
     disk: Arc<dyn Disk>,
@@ -81,7 +82,7 @@ pub enum CheckpointError {
     /// The state is larger than a checkpoint may be.
     #[error("a state of {bytes} bytes is larger than a checkpoint may be")]
     TooLarge {
-        /// Its size.
+        /// The state's size in bytes.
         bytes: usize,
     },
     /// The file is another group's.
@@ -94,7 +95,7 @@ pub enum CheckpointError {
         /// The group it was opened for.
         expected: GroupId,
     },
-    /// A state that was good is not what was written any more.
+    /// A state that verified earlier has changed on the disk.
     #[error("{file} is damaged in chunk {index}; nothing of it was given away")]
     Damaged {
         /// The name of the file.
@@ -107,7 +108,7 @@ pub enum CheckpointError {
     OtherState(InstanceId),
 }
 
-/// A file that does not verify. It stays on the disk until newer ones have taken its place.
+/// A file that does not verify. It stays on the disk until newer ones replace it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedFile {
     /// The name of the file.
@@ -184,7 +185,7 @@ impl CheckpointStore {
         Ok(manifest)
     }
 
-    /// Notes durably that the journal is lost in which the mark of this checkpoint stood, if it did.
+    /// Notes durably that the journal that held this checkpoint's mark, if any did, is lost.
     ///
     /// # Errors
     /// As for [`CheckpointStore::save`].
@@ -197,7 +198,7 @@ impl CheckpointStore {
         self.write_state((found.checkpoint.instance, Origin::Others), &state, &manifest)
     }
 
-    /// Makes a state durable that was taken over from others, with the certificate.
+    /// Makes a transferred state durable, with its certificate.
     ///
     /// # Errors
     /// As for [`CheckpointStore::save`]; or the certificate names another state.
@@ -245,7 +246,7 @@ impl CheckpointStore {
         self.kept().states.keys().copied().collect()
     }
 
-    /// The newest instance whose state is known to be that of a quorum.
+    /// The newest instance whose state a quorum is known to have signed.
     #[must_use]
     pub fn stable_instance(&self) -> Option<InstanceId> {
         self.kept().certificates.last_key_value().map(|(instance, _)| *instance)
@@ -327,7 +328,7 @@ impl CheckpointStore {
         Ok(stable)
     }
 
-    /// A file that is no good is noted; a disk that fails, or belongs to another group, is an error.
+    /// Reports a defective file as damaged. A failing disk, or a file of another group, is an error.
     fn classify<T>(
         &self,
         kind: Kind,
@@ -384,10 +385,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How many of the newest good states are always kept: as many as the protocol gives away.
+/// How many of the newest good states are always kept: as many as the protocol serves to other replicas.
 pub const KEPT: usize = CHECKPOINTS_KEPT_MAX;
 
-/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its way here.
+/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its
+/// way here.
 const UNSTABLE_KEPT: usize = KEPT + 2;
 
 /// Most bytes of a state: what a manifest can describe.

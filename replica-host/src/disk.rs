@@ -1,8 +1,9 @@
-//! Named files of one directory, and what can go wrong with them.
+//! The storage interface: named files in one directory.
 //!
-//! Everything durable goes through [`Disk`], so that a simulator can put [`MemDisk`] in its place and take
-//! away whatever was not synced. Two promises hold for every implementation: bytes of a file are durable after
-//! [`DiskFile::sync`], and names (creations, renames, removals) are durable after [`Disk::sync_names`]. Nothing else is.
+//! Everything durable goes through [`Disk`], so that a simulator can put [`MemDisk`] in its place and take away
+//! whatever was not synced. Two promises hold for every implementation: bytes of a file are durable after
+//! [`DiskFile::sync`], and names (creations, renames, removals) are durable after [`Disk::sync_names`]. Nothing else
+//! is.
 
 mod dir;
 mod format;
@@ -37,7 +38,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// It does not, or may not be opened.
     fn open(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError>;
 
-    /// Gives a file another name, in place of whatever stood under it.
+    /// Renames a file, replacing any that has the new name.
     ///
     /// # Errors
     /// There is no such file, or the directory cannot be written.
@@ -97,7 +98,7 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// The disk is full, or cannot be written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
-    /// Writes all of these, one behind the other, from `offset` on. After an error any part of them may have been written.
+    /// Writes all of these, consecutively, from `offset` on. After an error any part of them may have been written.
     ///
     /// # Errors
     /// The disk is full, or cannot be written.
@@ -118,11 +119,12 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     fn sync(&self) -> Result<(), DiskError>;
 }
 
-/// Makes an end of a file durable that was read well, whatever became of earlier attempts, with at least the last [`REWRITTEN_BYTES`] before it.
+/// Rewrites and syncs the readable tail of a file, at least its last [`REWRITTEN_BYTES`], whatever became of earlier
+/// attempts.
 ///
-/// What reads well need not be on the disk. After a sync has failed the system shows what it could not write, and takes it for written: another
-/// sync has nothing to do. Some disks that run out of room fail without an error at first. Both is mended by the same bytes once more, as
-/// long as the system remembers them. The first error may be that of an earlier attempt, which nobody has heard of yet.
+/// Readable bytes need not be on the disk. After a failed sync the page cache still shows them but marks them clean, so
+/// another sync does nothing. Some disks that fill up fail without an error at first. Writing the same bytes again
+/// repairs both, as long as they are still cached. The first error may be an unreported one of an earlier attempt.
 ///
 /// # Errors
 /// The disk fails.
@@ -145,15 +147,15 @@ fn write_once_more(file: &dyn DiskFile, (from, to): (u64, u64)) -> Result<(), Di
 /// See [`write_again`]. Far more than is written between the moment when a disk is full and the first error.
 pub const REWRITTEN_BYTES: u64 = 1024 * 1024;
 
-/// The environment failed: what was tried, on which path, and what the system said.
+/// An I/O failure, with the operation and the path.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
 pub struct DiskError {
     /// What was tried, as a verb.
     pub operation: &'static str,
-    /// On what.
+    /// The file or directory.
     pub path: PathBuf,
-    /// Why it failed.
+    /// The system's error.
     pub source: io::Error,
 }
 

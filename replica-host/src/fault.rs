@@ -29,7 +29,7 @@ pub enum HostFault {
     Ended(&'static str),
 }
 
-/// Where faults are reported. The first one counts.
+/// Where faults are reported. Only the first is kept.
 #[derive(Debug)]
 pub struct Faults<F>(mpsc::Sender<F>);
 

@@ -1,16 +1,14 @@
 //! The links between the replicas of an ordering group.
 //!
-//! Every node dials every other: the dialer sends and the acceptor receives, so there are two connections between two
-//! nodes and nobody has to decide which of two is the right one. A link that a peer has dialled shows that the peer is up:
-//! whoever waits before dialling it again does so at once. Both sides are known by the TLS keys that the channel
-//! configurations name at that moment ([`Directory`]), and tell each other their vote key binding before anything else. A
-//! frame names its group. Who is a frontend, and which vote keys are known, is told on every connection and when it
-//! changes, straight from [`Announcements`] and [`VoteKeys`].
+//! Every node dials every other. The dialer sends and the acceptor receives, so two nodes have two connections and need
+//! no tie-break. An inbound link shows that the peer is up, so a waiting dialer retries at once. Both sides are
+//! authenticated by the TLS keys that the configurations name at that moment ([`Directory`]), and exchange their vote
+//! key bindings first. A frame names its group. Frontends' credentials and known vote keys are sent on every new
+//! connection and on every change, straight from [`Announcements`] and [`VoteKeys`].
 //!
-//! Links are not perfect and need not be: what is lost is sent again by the core when it hears
-//! [`MeshEvent::Connected`], or on its slow timer. So nothing here waits for a peer. What cannot be sent is queued within
-//! bounds and the oldest gives way; what is not consumed stops the reading from the one peer it came from. A replica's
-//! messages to itself do not come through here.
+//! Links may lose messages: the core resends on [`MeshEvent::Connected`], or on its slow timer. So nothing here waits
+//! for a peer. Outgoing frames are queued within bounds, and the oldest are dropped. Unconsumed incoming frames stop
+//! the reading from that one peer. A replica's messages to itself do not pass through here.
 
 mod acceptor;
 mod announcements;
@@ -53,7 +51,7 @@ use crate::tls::identity::TlsIdentity;
 pub struct MeshSetup {
     /// The ordering group.
     pub group: GroupId,
-    /// Its members and settings, as they are told to other nodes.
+    /// Its members and settings, as sent in the handshake.
     pub terms: HandshakeParameters,
     /// This replica.
     pub me: ReplicaId,
@@ -69,20 +67,20 @@ pub struct MeshSetup {
     pub keyring: Arc<VoteKeys>,
     /// What else members tell each other.
     pub announcements: Arc<dyn Announcements>,
-    /// Bounds and waits.
+    /// Bounds and timeouts.
     pub limits: MeshLimits,
 }
 
-/// What the mesh tells.
+/// An event of the mesh.
 #[derive(Debug)]
 pub enum MeshEvent {
-    /// The link to this replica stands (again): it may have missed anything.
+    /// The link to this replica is up (again). It may have missed any message.
     Connected(ReplicaId),
     /// The link to this replica is down.
     Disconnected(ReplicaId),
-    /// A replica says something.
+    /// A message from a replica.
     Frame {
-        /// Who: known by its pinned TLS key.
+        /// The sender, authenticated by its pinned TLS key.
         from: ReplicaId,
         /// The bytes, for `Sealed::<Message>::open`.
         message: Bytes,
@@ -102,7 +100,7 @@ pub struct Credit {
 /// Why a mesh cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshError {
-    /// Our own binding is not one that anybody would believe.
+    /// Our own binding does not verify.
     #[error("this node's own vote key binding: {0}")]
     Binding(#[from] BindError),
     /// A peer that is named twice, or that is this replica.
@@ -122,8 +120,8 @@ pub struct MeshHandle {
 pub struct Mesh;
 
 impl Mesh {
-    /// Starts dialling the peers. Links that peers dial are taken once [`MeshAcceptor::open`] has been given the handle.
-    /// Must be called inside a tokio runtime.
+    /// Starts dialling the peers. Links that peers dial are taken once [`MeshAcceptor::open`] has been given the
+    /// handle. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// See [`MeshError`].
@@ -160,13 +158,14 @@ impl Mesh {
 }
 
 impl MeshHandle {
-    /// The ordering group.
+    /// The group that this mesh links.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.shared.group
     }
 
-    /// Sends a message of the core to one peer. Never waits and never fails; see the module. To ourselves: does nothing.
+    /// Sends a message of the core to one peer. Never waits and never fails; see the module. To ourselves: does
+    /// nothing.
     ///
     /// # Panics
     /// The message is longer than a frame can be, which the bounds of the core exclude; so does the next.
@@ -184,16 +183,16 @@ impl MeshHandle {
         }
     }
 
-    /// Says that what this peer sent is not a message of the protocol. The link is closed, counted and logged, and the
-    /// peer must wait before it may make another.
+    /// Reports that this peer sent an invalid message. The link is closed, counted and logged, and the peer must wait
+    /// before it may open another.
     pub fn reject(&self, from: ReplicaId, why: &str) {
         if let Some(peer) = self.shared.peers.get(&from) {
             peer.reject_garbage("message", why, self.shared.limits.penalty);
         }
     }
 
-    /// Changes with every link with this peer that comes to stand, whoever has dialled it: a sign that the peer is up, for
-    /// whoever waits to dial it for another purpose. `None` if the group has no such peer.
+    /// Changes whenever a link with this peer comes up, in either direction. Other dialers of the peer can use it to
+    /// retry at once. `None` if the group has no such peer.
     #[must_use]
     pub fn signs_of_life(&self, peer: ReplicaId) -> Option<watch::Receiver<u64>> {
         Some(self.shared.peers.get(&peer)?.up.subscribe())
@@ -214,7 +213,7 @@ impl MeshHandle {
         self.shared.stop.cancel();
     }
 
-    /// Does a link from every other member stand?
+    /// Is there an inbound link from every other member?
     #[must_use]
     pub fn hears_all(&self) -> bool {
         self.shared.peers.values().all(|peer| peer.meter.is_heard())
@@ -235,12 +234,12 @@ impl MeshHandle {
         self.shared.stop.clone().run_until_cancelled_owned(work)
     }
 
-    /// Notes that somebody asks for the group of a closed mesh. The door does so for members.
+    /// Notes a request for the group of a closed mesh. The acceptor does this for members.
     pub fn knock(&self) {
         self.shared.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Has somebody, since the last call?
+    /// Was the group requested since the last call?
     #[must_use]
     pub fn take_knock(&self) -> bool {
         self.shared.is_wanted.swap(false, Ordering::Relaxed)
@@ -261,7 +260,7 @@ struct Shared {
     peers: BTreeMap<ReplicaId, Arc<PeerState>>,
     events: mpsc::Sender<MeshEvent>,
     stop: CancellationToken,
-    /// Has somebody asked for the group after the mesh was closed?
+    /// Was the group requested after the mesh was closed?
     is_wanted: AtomicBool,
 }
 
@@ -272,14 +271,14 @@ struct PeerState {
     directory: Arc<Directory>,
     outbox: Outbox,
     meter: Meter,
-    /// For what goes wrong when it is dialled.
+    /// Rate-limits the log lines about dialling it.
     dial_pace: LogPace,
-    /// For what it sends.
+    /// Rate-limits the log lines about what it sends.
     reject_pace: LogPace,
     /// What of its messages may be in flight, in bytes.
     inflight: Arc<Semaphore>,
     inbound: Mutex<Inbound>,
-    /// Counts the links with it that came to stand.
+    /// Counts the links with it that came up.
     up: watch::Sender<u64>,
 }
 
@@ -305,12 +304,12 @@ impl PeerState {
         }
     }
 
-    /// Where it is reached now, for people.
+    /// Where it is reached now, for display.
     fn addresses(&self) -> String {
         self.directory.addresses(self.replica)
     }
 
-    /// A link with it has come to stand.
+    /// A link with it has come up.
     fn show_up(&self) {
         self.up.send_modify(|links| *links += 1);
     }
@@ -322,7 +321,7 @@ impl PeerState {
         }
     }
 
-    /// Makes `link` the one inbound link; an older one was left over by a connection that broke without our notice.
+    /// Makes `link` the one inbound link. An older one belongs to a connection that broke unnoticed.
     fn replace_inbound(&self, link: CancellationToken) {
         let mut inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(older) = inbound.current.replace(link) {

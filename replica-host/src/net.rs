@@ -1,4 +1,4 @@
-//! Connections: how they are accepted, whom they lead to, how frames cross them.
+//! The network layer below the mesh and the clients' sessions.
 
 pub mod descriptors;
 pub mod directory;

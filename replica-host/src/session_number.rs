@@ -1,19 +1,19 @@
 //! Numbers of a client's sessions, for frontends and for nodes as clients of their own.
 //!
-//! A session is numbered by the time at which it begins, so that it is above those of every earlier life. Nodes forget clients
-//! that are silent for long and then take nothing at or below their numbers, and nothing that lies far ahead. So whoever is told
-//! that its session has ended needs more than a clock: nodes name the lowest number that is open.
+//! A session is numbered by its start time, so that it is above those of every earlier run. Nodes forget clients that
+//! are silent for long, and then accept no number at or below theirs, nor one far ahead. So a client whose session has
+//! ended needs more than a clock: nodes tell it the lowest open number.
 
 use std::time::SystemTime;
 
 use mod_smart::SessionId;
 use mod_smart::limits::SESSION_LEAP_MAX;
 
-/// Why a client is shut out for as long as its group lives. Nodes of the first release took any number, and one at the end of the
-/// range leaves none above it.
+/// Why a client is shut out for as long as its group lives. Nodes of the first release took any number, and one at the
+/// end of the range leaves none above it.
 pub const NO_SESSION_LEFT: &str = "no session number is left in this ordering group";
 
-/// A number for a session that begins now: the microseconds since 1970, as long as the clock can be believed.
+/// A number for a session that begins now: the microseconds since 1970, capped in case the clock is wrong.
 #[must_use]
 pub fn session_of_now() -> SessionId {
     session_at(SystemTime::now())

@@ -1,10 +1,12 @@
-//! What the members of an ordering group agree on and no channel carries: whom to fear, who weighs more, who leads first, how
-//! many instances are open at once, and whether blocks leave before they are decided.
+//! The settings that the members of an ordering group must share.
 //!
-//! An operator writes one set of settings for a node or a frontend. What a group goes by is a function of these and of its
-//! consenters ([`GroupSettings::settle`]): weights are of a certain number of consenters, so a set that they do not fit has
-//! none. What differs from the settings that every group had before there were any is part of the group's id
-//!, so no proof, signature or session of one set of settings is one of another.
+//! They are the fault model, the weights, the order of leaders, the number of instances open at once, and tentative
+//! execution.
+//!
+//! An operator writes one set of settings per node or frontend. The settings in force are a function of these and of
+//! the group's members ([`GroupSettings::settle`]): weights are made for a certain number of members, and a group that
+//! they do not fit has none. Whatever differs from the [`PLAIN`] settings is part of the group's id, so no proof,
+//! signature or session is valid under other settings.
 
 pub mod handshake;
 mod settling;
@@ -28,30 +30,30 @@ pub enum FaultModel {
     /// Anything: `n = 3f + 1` members at least.
     #[default]
     Byzantine,
-    /// Nothing but to fall silent: `n = 2f + 1` members at least. One that lies breaks the group.
+    /// Only crash: `n = 2f + 1` members at least. A malicious one breaks the group.
     Crash,
 }
 
-/// Settings as they are written: what is left away keeps its default.
+/// Settings as they are written. An omitted one keeps its default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WrittenSettings {
-    /// What a faulty member may do; Byzantine if left away.
+    /// What a faulty member may do; Byzantine if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
-    /// How many spare members there are (thesis, chapter 5); 0 if left away: all weigh the same.
+    /// How many spare members there are (thesis, chapter 5); 0 if omitted: all weigh the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delta: Option<usize>,
-    /// Consenter ids of the members that weigh more.
+    /// Ids of the members that weigh more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heavy: Option<Vec<u32>>,
-    /// Consenter ids of those who lead first, in their order. The others follow by id.
+    /// Ids of the members that lead first, in that order. The others follow by id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaders: Option<Vec<u32>>,
     /// How many instances may be open at once (alpha).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<u64>,
-    /// Whether blocks are signed before they are decided, where a channel allows it.
+    /// Whether batches are executed before they are decided, where the application allows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tentative: Option<bool>,
 }
@@ -87,28 +89,28 @@ pub enum SettingsFlaw {
     /// No window, or one wider than what a leader's collect can carry.
     #[error("must be from 1 to {INSTANCES_OPEN_MAX}")]
     Window,
-    /// The extra weight belongs to nobody.
+    /// No member has the extra weight.
     #[error("is empty, and delta is {0}: name the consenters that weigh more")]
     NobodyHeavy(usize),
     /// There is no extra weight.
     #[error("names consenters, and delta is 0: without a spare member all weigh the same")]
     NoSpare,
-    /// Where members may lie, `2f` are heavy.
+    /// In the Byzantine model, `2f` members are heavy.
     #[error("names {0} consenters: 2f of them are heavy, an even number")]
     OddHeavy(usize),
-    /// Named twice.
+    /// A heavy member is named twice.
     #[error("names consenter {0} twice")]
     HeavyTwice(u32),
-    /// Named twice.
+    /// A leader is named twice.
     #[error("names consenter {0} twice")]
     LeaderTwice(u32),
-    /// More consenters than a group has.
+    /// More leaders than a group can have members.
     #[error("names more than {IDS_MAX} consenters")]
     TooManyLeaders,
-    /// More than a group has.
+    /// More heavy and spare members than a group can have.
     #[error("with delta there are more than {IDS_MAX} consenters, which is the most a group can have")]
     TooManyHeavy,
-    /// Where nobody lies one reply is believed, so it must be of something decided.
+    /// In the crash model one reply is trusted, so it must be of a decided batch.
     #[error(
         "is for members that may lie: with fault_model crash a block is believed from one node, which must have decided it"
     )]
@@ -123,7 +125,7 @@ pub struct Difference {
     there: String,
 }
 
-/// The settings of every group before there were any: they stand in no group's id.
+/// The settings of groups from before there were any. They are not part of a group's id.
 pub const PLAIN: GroupSettings = GroupSettings {
     fault_model: FaultModel::Byzantine,
     delta: 0,
@@ -208,13 +210,13 @@ impl GroupSettings {
         self.delta
     }
 
-    /// Consenter ids of the members that weigh more.
+    /// Ids of the members that weigh more.
     #[must_use]
     pub const fn heavy(&self) -> &BTreeSet<u32> {
         &self.heavy
     }
 
-    /// Consenter ids of those who lead first.
+    /// Ids of the members that lead first.
     #[must_use]
     pub fn leaders(&self) -> &[u32] {
         &self.leaders
@@ -226,13 +228,14 @@ impl GroupSettings {
         self.window
     }
 
-    /// Whether blocks are signed before they are decided, where a channel allows it.
+    /// Whether batches are executed before they are decided, where the application allows it.
     #[must_use]
     pub const fn is_tentative(&self) -> bool {
         self.tentative
     }
 
-    /// Do these make quorums that Fabric's own policies are not made for, or blocks that leave before a quorum has decided?
+    /// Do these change the size of quorums, or release results before a quorum has decided? An application's own
+    /// signature policies may not be made for that.
     #[must_use]
     pub fn concern_policies(&self) -> bool {
         self.tentative || !self.heavy.is_empty() || self.fault_model == FaultModel::Crash
@@ -313,7 +316,7 @@ impl fmt::Display for SettingKey {
     }
 }
 
-/// In words, for a line of a log or a table: what is as it was before there were settings is left away.
+/// For a log line or a table. Settings with their plain values are omitted.
 impl fmt::Display for GroupSettings {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "window {}", self.window)?;
@@ -357,5 +360,5 @@ fn first_repeated(ids: &[u32]) -> Option<u32> {
     ids.iter().copied().find(|id| !seen.insert(*id))
 }
 
-/// As many consenters as a group can have.
+/// The most members that a group can have.
 const IDS_MAX: usize = mod_smart::quorum::REPLICAS_MAX;

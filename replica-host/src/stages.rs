@@ -1,16 +1,15 @@
-//! What each stage of an envelope's way costs this process, in processor time.
+//! Accounts this process's processor time to the stages of a request's path.
 //!
-//! Accounting is exclusive: a thread is in one stage at a time, entering another charges what was used so far to the one
-//! before, and leaving goes back to it. So the figures add up, and what no stage claims is told as [`OTHER`]: the runtime,
-//! waking and switching threads, handshakes, operations, catching up. Waiting costs nothing, because the clock is that of
-//! the thread's own processor time.
+//! Accounting is exclusive: a thread is in one stage at a time, entering another charges the time so far to the
+//! previous one, and leaving returns to it. So the figures add up, and the unclaimed rest is reported as [`OTHER`]: the
+//! runtime, waking and switching threads, handshakes, operations, catching up. Waiting costs nothing, because the clock
+//! is the thread's own processor time.
 //!
-//! A switch reads that clock once, a system call of 0.2 to 1 us. Were every visit timed, that would be a twelfth of what a
-//! frontend does. So one visit of [`VISITS_PER_TIMED_ONE`] is timed, drawn by lot, and counts for all of them: over a second under load the
-//! figures are as good as exact, over a few visits they are not. Stages are entered for a request, a frame, a decision, a block or
-//! one poll of a task, and for single envelopes only where one may cost a signature. There is one table for the process: what
-//! it serves several channels or groups with is told together. Whoever wants every visit timed calls [`time_every_visit`], and
-//! whoever measures without any of it [`switch_off`].
+//! A switch reads that clock once, a system call of 0.2 to 1 us. Timing every visit would cost a twelfth of a
+//! frontend's work. So one visit in [`VISITS_PER_TIMED_ONE`] is sampled at random and counts for all of them: the
+//! figures are nearly exact over a second under load, but not over a few visits. Stages are entered per request, frame,
+//! decision, result or poll of a task, and per item of a request only where it may cost a signature. The process has
+//! one table for all its groups. [`time_every_visit`] turns sampling off, and [`switch_off`] all accounting.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -23,16 +22,17 @@ use futures::stream::{self, Stream, StreamExt as _};
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-/// A part of an envelope's way through a frontend and a node.
+/// A part of a request's path through a frontend and a node. The application's stages are described by the example of
+/// an ordering service for Fabric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Connections of applications and peers: TLS, HTTP/2, their sockets.
+    /// Connections of clients: TLS, HTTP/2, their sockets.
     ClientSocket,
-    /// A frontend decodes an envelope, applies the filters other than the signature, and answers its client.
+    /// A frontend decodes a client's message, applies the filters other than the signature, and answers it.
     Admission,
-    /// The creator's signature and the Writers policy, at a frontend, and at a node that verifies for itself.
+    /// A client's signature and permission are verified, at a frontend or at a node that verifies for itself.
     VerifyClient,
-    /// A frontend bundles envelopes into requests and follows the answers of the nodes.
+    /// A frontend batches clients' messages into requests and follows the answers of the nodes.
     Relay,
     /// A frontend seals a request.
     Seal,
@@ -56,24 +56,24 @@ pub enum Stage {
     SignVote,
     /// Links between nodes: TLS, frames, their sockets.
     MeshSocket,
-    /// Decisions become blocks: repeats left out, cut, hashed, chained.
+    /// Decisions are executed: for example, blocks are cut, hashed and chained.
     Cut,
-    /// Blocks are encoded and signed.
+    /// Results, such as blocks, are encoded and signed.
     SignBlock,
-    /// Blocks are written, synced, certified and read.
+    /// The application's store, such as a ledger, is written, synced and read.
     Ledger,
-    /// A node makes of a block what it pushes to frontends.
+    /// A node prepares results for its frontends.
     Push,
-    /// A frontend collects what nodes pushed and makes certified blocks of it.
+    /// A frontend collects the nodes' results into certified ones.
     Collect,
-    /// The signatures of other nodes on blocks.
+    /// The signatures of other nodes on results.
     VerifyBlock,
-    /// Blocks are given to Deliver streams, and their readers judged.
+    /// Results are streamed to clients, whose access is checked.
     Deliver,
 }
 
 impl Stage {
-    /// All stages, in the order of an envelope's way.
+    /// All stages, in the order of a request's path.
     pub const ALL: [Self; 22] = [
         Self::ClientSocket,
         Self::Admission,
@@ -192,12 +192,13 @@ pub const OTHER: &str = "other";
 /// The name of the section of a status report that holds a [`StageReport`].
 pub const SECTION: &str = "stages";
 
-/// What a process has used since it started, at one moment. Take two and the difference of them: [`StageReport::since`].
+/// What a process has used since it started, at one moment. Take two and the difference of them:
+/// [`StageReport::since`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageReport {
     /// Processor time of the whole process, user and system, in nanoseconds.
     pub process_ns: u64,
-    /// The stages, in the order of an envelope's way.
+    /// The stages, in the order of a request's path.
     pub stages: Vec<StageFigures>,
 }
 
@@ -206,8 +207,8 @@ pub struct StageReport {
 pub struct StageFigures {
     /// Its name.
     pub stage: String,
-    /// Processor time in it, user and system, in nanoseconds, estimated from the visits that were timed. One that is under way
-    /// does not count yet.
+    /// Processor time in it, user and system, in nanoseconds, estimated from the visits that were timed. One that is
+    /// under way does not count yet.
     pub processor_ns: u64,
     /// How often it was entered.
     pub entries: u64,
@@ -256,8 +257,8 @@ impl StageReport {
         self.process_ns.saturating_sub(self.stages.iter().map(|stage| stage.processor_ns).sum())
     }
 
-    /// Microseconds of processor time for each of so many envelopes, by stage in the order of the way and [`OTHER`] behind
-    /// them. Together that is what the process used for each.
+    /// Microseconds of processor time per item, for this many items: by stage in order, then [`OTHER`]. They add up to
+    /// what the process used per item.
     #[must_use]
     pub fn us_per(&self, envelopes: u64) -> Vec<(String, f64)> {
         let us = |ns: u64| ns as f64 / 1e3 / envelopes.max(1) as f64;
@@ -283,7 +284,8 @@ static TIMED_ONE_IN: AtomicU32 = AtomicU32::new(VISITS_PER_TIMED_ONE);
 /// Of so many visits to a stage from outside any, one is timed.
 pub const VISITS_PER_TIMED_ONE: u32 = 16;
 
-/// Where a thread is, since which reading of its clock, and for how many visits this one counts: none if it is not timed.
+/// Where a thread is, since which reading of its clock, and for how many visits this one counts: none if it is not
+/// timed.
 #[derive(Clone, Copy)]
 struct Position {
     stage: Option<Stage>,
@@ -295,7 +297,7 @@ thread_local! {
     static POSITION: Cell<Position> = const { Cell::new(Position { stage: None, since_ns: 0, weight: 0 }) };
 }
 
-/// By lot, because visits come in patterns.
+/// Random, because visits come in patterns.
 fn draw_weight() -> u32 {
     let one_in = TIMED_ONE_IN.load(Ordering::Relaxed);
     if one_in == 1 || fastrand::u32(..one_in) == 0 { one_in } else { 0 }

@@ -1,12 +1,13 @@
-//! TLS for the one listener that everything arrives at, and for the connections we make ourselves.
+//! TLS for the listener and for outgoing connections.
 //!
-//! The listener tells its visitors apart by ALPN: Fabric clients and peers (`h2`, or nothing), other replicas
-//! ([`ALPN_MESH`]) and frontends ([`ALPN_FRONTEND`]). It asks everyone for a certificate. Fabric's programs always
-//! present theirs when asked and expect it not to be judged unless the operator says so (contract 1.2), so the handshake
-//! only checks that the key is there; whoever serves a private protocol then judges the key by [`peer_spki`].
+//! The listener tells its peers apart by ALPN: gRPC clients (`h2`, or nothing), other replicas ([`ALPN_MESH`]) and
+//! frontends ([`ALPN_FRONTEND`]). It requests a certificate from all of them. Some clients always present one and
+//! expect it to be verified only if the operator says so (Fabric's, for example: docs/fabric-contract.md#transport). So
+//! the handshake checks only possession of the key, and the server of a private protocol then checks the key from
+//! [`peer_spki`].
 //!
-//! Replicas and nodes are known by the public keys that the channel configuration names, not by an authority: a pin.
-//! The cryptographic provider is passed explicitly everywhere, because a process-wide default belongs to nobody.
+//! Members are identified by the public keys that the group's configuration pins, not by an authority. The
+//! cryptographic provider is passed explicitly everywhere, because a library must not own a process-wide default.
 
 mod error;
 pub mod identity;
@@ -35,45 +36,45 @@ use self::verifiers::{ClientVerifier, PinnedServer};
 use crate::tls::identity::TlsIdentity;
 pub use crate::tls::trusted_clients::TrustedClients;
 
-/// Fabric's gRPC.
+/// gRPC, over HTTP/2.
 pub const ALPN_GRPC: &[u8] = b"h2";
 
 /// Between replicas of a group.
 pub const ALPN_MESH: &[u8] = b"ordering-mesh/1";
 
-/// The same, with notices. Who dials it offers [`ALPN_MESH`] too, for nodes of the first release.
+/// The same, with notices. The dialer offers [`ALPN_MESH`] too, for nodes of the first release.
 pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
 
 /// Between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
-/// The same, with notices. Who dials it offers [`ALPN_FRONTEND`] too.
+/// The same, with notices. The dialer offers [`ALPN_FRONTEND`] too.
 pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 
-/// How long a connection may take to be made and to shake hands (contract 1.2).
+/// The timeout of connecting, including the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the listener demands of a visitor during the handshake.
+/// What the listener requires of a client during the handshake.
 #[derive(Clone, Debug)]
 pub enum ClientAuth {
-    /// Asks for a certificate, takes any whose key the visitor has, takes none as well. The caller judges afterwards.
+    /// Requests a certificate, and accepts any whose key the client holds, or none. The caller verifies it afterwards.
     Requested,
-    /// A certificate that is presented must be one that [`TrustedClients`] accepts; a visitor may come without one.
+    /// A certificate that is presented must be one that [`TrustedClients`] accepts; a client need not present one.
     JudgedIfPresented(Arc<TrustedClients>),
     /// A certificate that [`TrustedClients`] accepts must be presented.
     Required(Arc<TrustedClients>),
 }
 
-/// Whom we take for the server we dial.
+/// How a dialled server is authenticated.
 #[derive(Clone, Debug)]
 pub enum ServerTrust {
-    /// Whoever has this key, whatever its certificate says: names, dates and issuers change, the key is the member.
+    /// By this key, whatever its certificate says: names, dates and issuers change, but the key identifies the member.
     Pinned(Spki),
-    /// Whoever has a valid certificate of one of these authorities for the name we dial.
+    /// By a valid certificate from one of these authorities for the dialled name.
     Authorities(Vec<CertificateDer<'static>>),
 }
 
-/// The configuration of a listener that speaks these protocols. TLS 1.2 and 1.3, no session tickets (contract 1.2).
+/// The configuration of a listener that speaks these protocols. TLS 1.2 and 1.3, no session tickets.
 ///
 /// # Errors
 /// The provider and the protocol versions do not fit together.
@@ -127,10 +128,10 @@ pub fn client_config(
     Ok(Arc::new(config))
 }
 
-/// Connects to `host:port` and shakes hands, within [`HANDSHAKE_TIMEOUT`].
+/// Connects to `host:port` and completes the handshake within [`HANDSHAKE_TIMEOUT`].
 ///
 /// # Errors
-/// The address is none, nobody answers, or it is the wrong one.
+/// The address is invalid, the server does not answer, or it fails authentication.
 pub async fn dial(
     address: &str,
     config: Arc<ClientConfig>,
@@ -144,7 +145,7 @@ pub async fn dial(
     tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await.map_err(|_| TlsError::TimedOut)?
 }
 
-/// Shakes hands with a visitor, within [`HANDSHAKE_TIMEOUT`].
+/// Completes the handshake with a client within [`HANDSHAKE_TIMEOUT`].
 ///
 /// # Errors
 /// It does not speak TLS, speaks no protocol of ours, or is not trusted.
@@ -156,10 +157,10 @@ where
     tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.map_err(|_| TlsError::TimedOut)?.map_err(told_apart)
 }
 
-/// What a visitor came for.
+/// The protocol that a client has negotiated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Fabric's gRPC, also when it named no protocol.
+    /// gRPC, also when the client named no protocol.
     Grpc,
     /// The mesh of replicas.
     Mesh,
@@ -167,7 +168,7 @@ pub enum Protocol {
     Frontend,
 }
 
-/// What the visitor at the other end of an accepted connection came for.
+/// The protocol of an accepted connection.
 #[must_use]
 pub fn protocol_of(connection: &CommonState) -> Protocol {
     match connection.alpn_protocol() {
@@ -178,7 +179,7 @@ pub fn protocol_of(connection: &CommonState) -> Protocol {
 }
 
 /// The public key that the other side has proved to own; `None` if it presented no certificate. A private protocol
-/// refuses who has none.
+/// refuses a peer without one.
 ///
 /// # Errors
 /// The certificate does not parse.
@@ -195,7 +196,7 @@ fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(host.to_owned()).map_err(|_| wrong())
 }
 
-/// tokio-rustls wraps what rustls says in an I/O error; the difference matters to whoever reads the log.
+/// tokio-rustls wraps rustls errors in I/O errors. The log should show which kind it is.
 fn told_apart(error: io::Error) -> TlsError {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(inner) => TlsError::Protocol(inner.clone()),

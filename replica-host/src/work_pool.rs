@@ -1,9 +1,8 @@
-//! Pools for work that costs processor time: one checks what came from outside, so that only sealed values reach a
-//! replica; one signs blocks.
+//! Thread pools for processor-bound work, such as verifying input before it reaches a replica, or signing.
 //!
-//! Bounded twice: so many jobs may be under way, and so many threads work on them. Whoever waits for room stops reading
-//! its socket, which is how pressure reaches the sender. Clients, who decide themselves how much they send, have bounds of their own in
-//! bytes, and take turns ([`ClientWork`]).
+//! Both the jobs and the threads are bounded. A caller that waits for room stops reading its socket, which gives the
+//! sender back-pressure. Clients control how much they send, so they have their own bounds in bytes and are scheduled
+//! fairly ([`ClientWork`]).
 
 mod client;
 #[cfg(test)]
@@ -34,7 +33,7 @@ pub struct WorkPool {
     clients: Arc<Clients>,
 }
 
-/// For whom work is done: a client, or this node itself.
+/// The owner of a job: a client, or this node itself.
 type Worker = Option<Spki>;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -88,12 +87,12 @@ impl WorkPool {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let (done, result) = oneshot::channel();
-        // Nobody may wait any more when the result is there; then nobody wants it.
+        // The caller may have stopped waiting for the result.
         let job = Box::new(move || drop(done.send(job())));
         self.turns.lock().unwrap_or_else(PoisonError::into_inner).push(worker, cost, job);
         let turns = Arc::clone(&self.turns);
         self.threads.spawn(move || {
-            // As many come to look as there are jobs; whose is done is decided now.
+            // One task is spawned per job; which job it runs is decided only now.
             let next = turns.lock().unwrap_or_else(PoisonError::into_inner).pop();
             if let Some(job) = next {
                 job();

@@ -1,12 +1,12 @@
-//! The two kinds of files of a checkpoint, and their bytes.
+//! The file formats of a checkpoint.
 //!
 //! ```text
 //! state:       magic 8 | version u32 | group 32 | instance u64 | origin u32 | length u64 | state | checksum u32
 //! certificate: magic 8 | version u32 | group 32 | instance u64 | origin u32 | length u64 | certificate | checksum u32
 //! ```
 //!
-//! `state` is that of [`mod_smart::checkpoint::join_state`]. The checksum (CRC-32C) covers everything before it. A file is
-//! written under a temporary name, synced, renamed, and its name synced: it has its name only when it is whole.
+//! `state` is that of [`mod_smart::checkpoint::join_state`]. The checksum (CRC-32C) covers everything before it. A file
+//! is written under a temporary name, synced, renamed, and its name synced: it has its name only when it is whole.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) enum Kind {
 pub enum Origin {
     /// This replica took it, when the checkpoint's mark was durable in its journal.
     Ours,
-    /// It was taken over from others, or the journal that it belongs to is lost.
+    /// It came by state transfer, or the journal that it belongs to is lost.
     Others,
 }
 
@@ -62,7 +62,7 @@ pub(super) enum Unusable {
     Disk(DiskError),
     OtherGroup(GroupId),
     Defect(Defect),
-    /// Its checksum is right, and this in it means nothing here.
+    /// Its checksum is right, but this release does not know this part of it.
     Unknown(String),
 }
 
@@ -110,10 +110,10 @@ impl Kind {
         (self.name(instance) == file).then_some(instance)
     }
 
-    /// Makes a file durable, in place of what stood under its name. Gives the file.
+    /// Writes a file durably, replacing any of the same name, and returns it.
     ///
     /// # Errors
-    /// The disk fails: the old file stands there, or the new one already.
+    /// The disk fails. The name then refers to either the old file or the new one.
     pub(super) fn write(
         self,
         disk: &dyn Disk,
@@ -165,7 +165,7 @@ impl Kind {
         if crc32c::crc32c(&body).to_be_bytes() != checksum[..] {
             return Err(Defect::Checksum.into());
         }
-        // Only now: a flipped bit must not pass for a later release.
+        // Checked after the checksum, so that a flipped bit is not taken for a later release.
         match reader.u32()? {
             VERSION => {}
             version @ ..VERSION => return Err(Defect::Version(version).into()),

@@ -1,4 +1,4 @@
-//! Checkpoints on a disk that forgets, fails and lies.
+//! Tests of checkpoints on a disk that loses, fails or corrupts writes.
 
 use std::io;
 

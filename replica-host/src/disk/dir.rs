@@ -15,7 +15,7 @@ use super::{Disk, DiskError, DiskFile};
 #[derive(Debug)]
 pub struct DirDisk {
     root: PathBuf,
-    /// Kept open: a sync must not fail because too many files are.
+    /// Kept open, so that a sync cannot fail for lack of file descriptors.
     folder: File,
     /// Locked as long as this lives: two processes with one journal would vote twice.
     _lock: File,
@@ -118,7 +118,7 @@ impl DiskFile for DirFile {
         self.file.write_all_at(bytes, offset).map_err(fault("write", &self.path))
     }
 
-    /// Blocks have megabytes, and are copied by the system alone.
+    /// Parts can have megabytes, so only the kernel copies them.
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         let mut written = match pwritev(&self.file, &slices, offset as i64) {
@@ -126,7 +126,7 @@ impl DiskFile for DirFile {
             Err(Errno::EINTR) => 0,
             Err(error) => return Err(fault("write", &self.path)(error.into())),
         };
-        // The system may take less than all.
+        // The write may be partial.
         let mut begin = offset;
         for part in parts {
             let done = written.min(part.len());

@@ -14,7 +14,7 @@ use super::DiskError;
 #[error("it is intact, and release {VERSION} does not know its format ({0})")]
 pub struct UnknownFormat(String);
 
-/// The error for something in this file that a later release has written. Like any error of a disk, it makes nobody set anything aside.
+/// The error for content of this file that a later release has written. Like any disk error, it causes no repair.
 pub fn unknown_format(file: impl Into<PathBuf>, what: impl Display) -> DiskError {
     let source = io::Error::new(io::ErrorKind::Unsupported, UnknownFormat(what.to_string()));
     DiskError { operation: "read", path: file.into(), source }

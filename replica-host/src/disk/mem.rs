@@ -2,7 +2,8 @@
 //!
 //! Every file has two contents, what a reader sees and what would survive a loss of power; so has the list of names. A
 //! crash puts the second in place of the first, except for the parts a caller picks to survive, sector by sector: disks
-//! write back in any order. After a sync that failed, nothing of what it was for is written later, though readers see it until then.
+//! write back in any order. After a sync that failed, nothing of what it was for is written later, though readers see
+//! it until then.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -62,8 +63,8 @@ impl MemDisk {
         self.state().failure = Some(Failure { changes_left: changes, kind, lasts: false });
     }
 
-    /// Fails to write what is not synced yet, beside everybody's work, as systems do that write later. Readers still see it. Every opening of a
-    /// file hears of it once, at its next sync; one that begins when somebody has heard hears nothing.
+    /// Simulates a failed background write-back of everything unsynced. Readers still see the bytes. Each open handle
+    /// gets the error once, at its next sync; a handle opened after the error was reported gets none.
     pub fn fail_to_write_later(&self) {
         for content in self.state().files.values_mut() {
             if !content.dirty.is_empty() {
@@ -98,7 +99,7 @@ impl MemDisk {
         state.files.get(state.names.get(name)?).map(|content| content.live.clone())
     }
 
-    /// Puts this content under this name, synced: damage, or a disk that was put together by hand.
+    /// Writes and syncs this content under this name, to simulate damage or to build a disk by hand.
     pub fn plant(&self, name: &str, bytes: &[u8]) {
         let mut state = self.state();
         let id = state.next_id();
@@ -249,10 +250,10 @@ impl State {
 struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
-    /// What the next sync writes, in order and apart from each other. After a sync that failed, nothing: the system takes what it
-    /// could not write for written, and goes on to show it.
+    /// The sorted, disjoint ranges that the next sync writes. A failed sync clears them: the system treats the bytes as
+    /// written and keeps showing them.
     dirty: Vec<Range<usize>>,
-    /// How often it could not be written beside everybody's work, and whether somebody knows of the last time.
+    /// How often a background write-back failed, and whether the last failure was reported.
     later_failures: u64,
     was_reported: bool,
 }
@@ -326,14 +327,14 @@ impl Content {
     }
 }
 
-/// A file of a [`MemDisk`], of the life in which it was opened.
+/// A file of a [`MemDisk`], valid until the next crash.
 #[derive(Debug)]
 struct MemFile {
     disk: MemDisk,
     name: String,
     id: u64,
     generation: u64,
-    /// The failures that this opening has heard of.
+    /// The failures that were reported to this handle.
     reported: AtomicU64,
 }
 

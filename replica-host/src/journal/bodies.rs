@@ -1,4 +1,4 @@
-//! Where the bodies of requests stand, from the time they are journalled until they are decided, and a little longer.
+//! The journal positions of request bodies, from their append until shortly after their decision.
 
 use std::collections::HashMap;
 
@@ -16,8 +16,8 @@ pub(crate) struct Bodies {
 }
 
 impl Bodies {
-    /// A body stands here. The last of several counts: it stands before whatever will refer to it, and is kept longest
-    /// when the journal is truncated.
+    /// Records a body's position. The last copy wins: it precedes whatever will refer to it, and survives truncation
+    /// longest.
     pub(crate) fn on_body(&mut self, digest: Digest, position: Position) {
         match self.recent.iter_mut().find_map(|decided| decided.get_mut(&digest)) {
             Some(decided) => *decided = position,
@@ -41,7 +41,7 @@ impl Bodies {
         if self.waiting.len() <= waiting_max {
             return;
         }
-        // More than had to be, so that this happens rarely.
+        // Evicts more than necessary, so that this happens rarely.
         let surplus = (self.waiting.len() - waiting_max + waiting_max / 8).min(self.waiting.len() - 1);
         let mut positions: Vec<Position> = self.waiting.values().copied().collect();
         let (_, oldest_kept, _) = positions.select_nth_unstable(surplus);

@@ -14,11 +14,11 @@ use mod_smart::{InstanceId, Record};
 
 use crate::journal::frame::Position;
 
-/// A record as it stands in the journal.
+/// A record as it is stored in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) record: Record,
-    /// For a decision: where the body of each of its requests stands, if that was known.
+    /// For a decision: the position of each request's body, if it was known.
     pub(crate) bodies: Vec<Option<Position>>,
 }
 
@@ -26,7 +26,7 @@ impl Entry {
     /// Reads a payload.
     ///
     /// # Errors
-    /// It is none.
+    /// The bytes are not a valid payload.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload.clone());
         let bodies = reader.list(BATCH_REQUESTS_MAX, POSITION_BYTES, position)?;
@@ -54,7 +54,8 @@ pub(crate) fn push(buffer: &mut Vec<u8>, bodies: &[Option<Position>], record: &[
     record.iter().for_each(|part| buffer.extend_from_slice(part));
 }
 
-/// The instance that a record is a step of. Bodies, and what is said about regencies and checkpoints, are steps of none.
+/// The instance that a record is a step of. Bodies, and what is said about regencies and checkpoints, are steps of
+/// none.
 pub(crate) fn instance(record: &Record) -> Option<InstanceId> {
     match record {
         Record::Proposed(propose) => Some(propose.instance),

@@ -1,11 +1,12 @@
-//! What can be wrong with a journal.
+//! The errors of a journal.
 
 use mod_smart::{Digest, GroupId, InstanceId};
 
 use crate::disk::DiskError;
 use crate::journal::segment_name::name;
 
-/// Why the journal cannot be read or written. Almost all of these are faults of the environment; none is repaired silently.
+/// Why the journal cannot be read or written. Almost all of these are faults of the environment; none is repaired
+/// silently.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// The disk failed. If it failed while writing, the journal takes nothing more.
@@ -16,7 +17,7 @@ pub enum JournalError {
     Damaged {
         /// Number of the segment.
         segment: u32,
-        /// Where the record begins that is not as it should be; 0 for the head of the segment.
+        /// The offset of the bad record; 0 for the head of the segment.
         offset: u64,
         /// What is wrong there.
         reason: String,
@@ -47,7 +48,7 @@ pub enum JournalError {
         /// The group it was opened for.
         expected: GroupId,
     },
-    /// What was asked for stood in a part of the journal that was truncated.
+    /// The requested record was in a truncated part of the journal.
     #[error("it stood before {}, where the journal begins now", name(*.first))]
     NotKept {
         /// Number of the first segment that is kept.
@@ -76,15 +77,15 @@ pub enum JournalError {
     /// A record is larger than a reader would accept, or would make its segment longer than positions can say.
     #[error("a record of {bytes} bytes is too large for the journal")]
     TooLarge {
-        /// Its size.
+        /// The record's size in bytes.
         bytes: usize,
     },
     /// A decision names a request whose body was never journalled.
     #[error("instance {instance} names request {digest}, whose body is not in the journal")]
     BodyMissing {
-        /// The instance.
+        /// The decided instance.
         instance: InstanceId,
-        /// The request.
+        /// The digest of the request.
         digest: Digest,
     },
     /// Every number that a segment can have is used.
@@ -96,7 +97,7 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Is what was durable lost or altered? Then this replica may have forgotten what it said. Everything else is a disk
+    /// Is durable data lost or altered? Then this replica may have forgotten its own votes. Any other error is a disk
     /// that fails at the moment, or a folder that is not this replica's.
     #[must_use]
     pub const fn is_damage(&self) -> bool {

@@ -1,10 +1,10 @@
-//! A record in a segment: its head, its checksum, and what the head claims.
+//! The framing of a record in a segment.
 //!
 //! ```text
 //! mark u32 | length u32 | checksum u32 | previous u32 | synced u32 | payload
 //! ```
 //!
-//! `mark` is drawn at random for each segment, so that nobody who writes requests can write something that looks like a
+//! `mark` is drawn at random for each segment, so that no client can put into a request something that looks like a
 //! frame. `checksum` (CRC-32C) covers the head of the segment, the offset, and everything in the frame: a record that
 //! turns up in another place does not verify. `previous` is the checksum of the frame before: a record that is lost or
 //! replaced breaks the chain. `synced` is how much of the segment was durable when the frame was written: a frame that
@@ -12,7 +12,7 @@
 
 use crate::journal::limits::RECORD_BYTES_MAX;
 
-/// Where a record stands. Ordered as in the journal.
+/// The position of a record. Ordered as in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     /// Number of the segment.
@@ -42,7 +42,7 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// Appends a frame whose payload `write` appends. `offset` is where the frame will stand. Gives its head.
+    /// Appends a frame whose payload `write` appends. `offset` is where the frame will be. Returns its head.
     pub(crate) fn push(
         self,
         buffer: &mut Vec<u8>,

@@ -1,4 +1,4 @@
-//! What readers share with the writer: where committed decisions stand.
+//! The index of committed decisions, which the writer shares with the readers.
 //!
 //! The newest decisions are found in memory. Of the older ones only the range of each segment is kept, and the segment
 //! is read when one of them is asked for: catching up from far behind pays one reading of a segment for all of its
@@ -20,7 +20,7 @@ pub(crate) struct Index {
     ranges: BTreeMap<u32, (InstanceId, InstanceId)>,
     /// All decisions of the segment that was read last.
     loaded: Option<(u32, BTreeMap<InstanceId, Position>)>,
-    /// The segment in which the mark of each checkpoint stands.
+    /// The segment that holds each checkpoint's mark.
     marks: BTreeMap<InstanceId, u32>,
     /// The first segment of the journal.
     first: u32,
@@ -31,11 +31,9 @@ pub(crate) struct Index {
 /// Where a decision is to be found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// Here.
     At(Position),
     /// If at all, in this segment, which must be read first.
     Within(u32),
-    /// Nowhere.
     Nowhere,
 }
 
@@ -51,7 +49,7 @@ impl Index {
         self.first
     }
 
-    /// The mark of a checkpoint stands in this segment. If it stands in an earlier one as well, that counts.
+    /// Records the segment of a checkpoint's mark. An earlier segment with the same mark wins.
     pub(crate) fn on_mark(&mut self, instance: InstanceId, segment: u32) {
         self.marks.entry(instance).or_insert(segment);
         while self.marks.len() > MARKS_MAX {
@@ -64,7 +62,7 @@ impl Index {
         self.marks.contains_key(&instance)
     }
 
-    /// The segment in which this mark stands, or the newest mark before it that is known.
+    /// The segment that holds this mark, or the newest known mark before it.
     pub(crate) fn segment_of_mark(&self, instance: InstanceId) -> Option<u32> {
         self.marks.range(..=instance).next_back().map(|(_, segment)| *segment)
     }
@@ -78,7 +76,7 @@ impl Index {
         self.loaded.take_if(|(segment, _)| *segment < first);
     }
 
-    /// A decision stands here. If one is there already, it says the same.
+    /// Records the position of a decision. An earlier record of it has the same content.
     pub(crate) fn on_decided(&mut self, instance: InstanceId, position: Position) {
         let range = self.ranges.entry(position.segment).or_insert((instance, instance));
         *range = (range.0.min(instance), range.1.max(instance));
@@ -98,7 +96,7 @@ impl Index {
         self.ranges.values().map(|range| range.1).max()
     }
 
-    /// Where does the decision of this instance stand? Segments in `read` are known not to have it.
+    /// Finds the decision of this instance. Segments in `read` are known not to have it.
     pub(crate) fn find(&self, instance: InstanceId, read: &[u32]) -> Found {
         let loaded = self.loaded.as_ref().and_then(|(_, decided)| decided.get(&instance));
         if let Some(position) = self.decided.get(&instance).or(loaded) {

@@ -1,4 +1,4 @@
-//! Every bound of the journal and its thread, in one place.
+//! The limits of the journal.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub const DECISIONS_INDEXED_MAX: usize = 1 << 20;
 /// Marks of checkpoints whose places are in memory. The oldest beyond are forgotten: truncation skips them.
 pub const MARKS_MAX: usize = 4096;
 
-/// Damaged journals that are kept for whoever wants to know what became of them.
+/// Damaged journals that are kept for inspection.
 pub const DAMAGED_KEPT_MAX: usize = 2;
 
 /// Segments that readers keep open.
@@ -38,8 +38,8 @@ pub const SEGMENTS_OPEN_MAX: usize = 16;
 /// Positions of bodies that are remembered after a search through the journal.
 pub const LOCATED_MAX: usize = 4096;
 
-/// How long bodies of requests wait for more before they are made durable, while nothing else waits. A client's SUCCESS comes later by
-/// this at most; a decision does not, for the votes that it takes wait for nothing.
+/// How long request bodies wait for others to share a sync, while no other record waits. This delays a client's
+/// acknowledgement by at most as much, and no decision, because votes do not wait.
 pub const BODIES_WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// Batches that the disk thread takes into one commit.

@@ -1,16 +1,18 @@
-//! The journal: what this replica has said, promised and decided, durable before anybody hears of it.
+//! The journal: the write-ahead log of this replica's votes, promises and decisions, durable before they are sent.
 //!
-//! Records ([`mod_smart::Record`]) are appended to segments, `journal-000000.log` and so on. [`Journal::append`] collects,
-//! [`Journal::commit`] makes everything collected durable with one write and one sync (group commit). A journal has one
-//! writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete the segments before a
-//! checkpoint's mark, both from any thread. [`set_aside`] moves a damaged journal out of the way, whole.
+//! Records ([`mod_smart::Record`]) are appended to segments, `journal-000000.log` and so on. [`Journal::append`]
+//! collects, [`Journal::commit`] makes everything collected durable with one write and one sync (group commit). A
+//! journal has one writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete the
+//! segments before a checkpoint's mark, both from any thread. [`set_aside`] moves a damaged journal out of the way,
+//! whole.
 //!
 //! Invariants:
 //! - A commit lies in one segment, and a segment is durable in full before the next one is made.
-//! - Nothing that was durable is ever changed, or overwritten but by the same bytes (see [`write_again`](crate::disk::write_again)), and removed only in whole segments from the front, after
-//!   `journal.start` says durably that they are no part of the journal. Only what follows the last durable byte of the last
-//!   segment can be cut off, when the journal is opened.
-//! - A body stands before every record that refers to it. A decision carries the positions of its bodies.
+//! - Nothing that was durable is ever changed, or overwritten but by the same bytes (see
+//!   [`write_again`](crate::disk::write_again)), and removed only in whole segments from the front, after
+//!   `journal.start` says durably that they are no part of the journal. Only what follows the last durable byte of the
+//!   last segment can be cut off, when the journal is opened.
+//! - A body precedes every record that refers to it. A decision carries the positions of its bodies.
 //! - After a failed write or sync nothing more is taken: what the disk holds is unknown until it is read again.
 //! - Memory is bounded by [`limits`], whatever the length of the journal.
 //!
@@ -61,8 +63,8 @@ pub struct Journal {
     segment: Arc<Segment>,
     /// Checksum of the last frame.
     chain: u32,
-    /// How far the segment is synced, committed and written: `synced <= committed <= written`. The first two differ only
-    /// without durability.
+    /// How far the segment is synced, committed and written: `synced <= committed <= written`. The first two differ
+    /// only without durability.
     synced: u32,
     committed: u32,
     written: u32,
@@ -115,7 +117,7 @@ pub enum Durability {
 /// What one commit wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Commit {
-    /// Records.
+    /// Records written.
     pub records: u64,
     /// Bytes, frames included.
     pub bytes: u64,
@@ -126,9 +128,9 @@ pub struct Commit {
 /// What was found when the journal was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Segments.
+    /// Segments in the journal.
     pub segments: u64,
-    /// Records.
+    /// Records in the journal.
     pub records: u64,
     /// Bytes of records, without frames.
     pub bytes: u64,
@@ -136,7 +138,7 @@ pub struct Summary {
     pub torn: Option<Torn>,
 }
 
-/// An end that was torn by a loss of power. Nobody was told of what stood there.
+/// A tail that was torn by a loss of power. Nothing in it had been acted on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
     /// Number of the segment.
@@ -149,8 +151,8 @@ pub struct Torn {
 
 impl Journal {
     /// Opens the journal of a group, or begins it. All of it is read and verified; a torn end is cut off and noted in
-    /// the summary. The [`Replay`] shows what a replica needs that starts from the checkpoint after instance `after`:
-    /// in the order of the journal, every body that may still be ordered and all records that are no bodies.
+    /// the summary. The [`Replay`] yields what a replica needs that starts from the checkpoint after instance `after`:
+    /// in the order of the journal, every body that may still be ordered and all records that are not bodies.
     ///
     /// # Errors
     /// The disk fails; the journal is damaged ([`JournalError::is_damage`]), and then nothing was changed; or it is
@@ -167,7 +169,7 @@ impl Journal {
         for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
             match shared.locate(digest, place)? {
                 Some(body) => survey.show_early(body),
-                // What was truncated may have held it; whether that matters is for the replica to say.
+                // The truncated part may have held it. The replica decides whether that matters.
                 None if survey.first > 0 => {}
                 None => return Err(JournalError::BodyMissing { instance, digest }),
             }
@@ -333,8 +335,8 @@ impl Journal {
         Ok(())
     }
 
-    /// A failed sync can leave bytes in the system's cache that never reached the disk, and a later reading would take
-    /// them for durable. Nobody acted on them, so they are taken away if the disk lets us.
+    /// A failed sync can leave bytes in the page cache that never reached the disk, and a later read would take them
+    /// for durable. Nothing acted on them, so they are truncated if the disk allows it.
     fn stop(&mut self) {
         self.is_stopped = true;
         if let Err(error) = self.segment.file.truncate(u64::from(self.committed)) {

@@ -37,7 +37,7 @@ impl JournalReader {
         self.shared.index().last()
     }
 
-    /// Does the mark of this checkpoint stand in what is committed and kept?
+    /// Is this checkpoint's mark in the committed part that is still kept?
     #[must_use]
     pub fn has_mark(&self, instance: InstanceId) -> bool {
         self.shared.index().has_mark(instance)
@@ -68,7 +68,7 @@ impl JournalReader {
                     batches.push(batch);
                 }
                 Ok(None) => break,
-                // Whoever asks again from there learns of it.
+                // The caller gets the error when it continues from there.
                 Err(_) if !batches.is_empty() => break,
                 Err(error) => return Err(error),
             }
@@ -89,9 +89,9 @@ impl Truncator {
         Self { shared }
     }
 
-    /// Deletes whole segments before the one in which the mark of this checkpoint stands; if that mark is not known, the
-    /// newest known one before it. Gives the number of segments deleted. The caller knows that everything that recovery
-    /// needs stands after the mark.
+    /// Deletes whole segments before the one that holds this checkpoint's mark; if that mark is not known, the newest
+    /// known one before it. Returns the number of segments deleted. The caller knows that everything that recovery
+    /// needs comes after the mark.
     ///
     /// # Errors
     /// The disk fails. What was to be deleted is then not part of the journal any more, or still is; both are whole.
@@ -146,7 +146,7 @@ impl Shared {
         self.check_kept(number)?;
         match self.open_segment(number) {
             Ok(segment) => Ok(segment),
-            // It may have been deleted at this moment, and that says more than a file that is not there.
+            // It may have just been truncated, which is more informative than a missing file.
             Err(error) => Err(self.check_kept(number).err().unwrap_or(error)),
         }
     }
@@ -179,8 +179,8 @@ impl Shared {
         Entry::decode(payload).map_err(|error| segment.damaged(position.offset, error))
     }
 
-    /// The newest body of this digest that stands before a place. Reads the journal backwards: for what the writer has
-    /// forgotten.
+    /// The newest body with this digest before a position. Scans the journal backwards, for positions that the writer
+    /// has forgotten.
     pub(crate) fn locate(&self, digest: Digest, before: Position) -> Result<Option<Position>, JournalError> {
         let known = lock(&self.located).get(&digest).copied();
         match known {
@@ -270,7 +270,7 @@ impl Shared {
         }
     }
 
-    /// Why a body is nowhere: in a journal that was never truncated it should be.
+    /// The error for a missing body. A journal that was never truncated must have it.
     fn missing(&self, instance: InstanceId, digest: Digest) -> JournalError {
         match self.index().first() {
             0 => JournalError::BodyMissing { instance, digest },
@@ -283,7 +283,7 @@ impl Shared {
         JournalError::Damaged { segment, offset: u64::from(offset), reason: reason.to_owned() }
     }
 
-    /// Shows every committed record of a segment.
+    /// Visits every committed record of a segment.
     fn scan(&self, number: u32, mut show: impl FnMut(Position, Entry)) -> Result<(), JournalError> {
         let segment = self.segment(number)?;
         let (last, end) = self.index().committed;

@@ -1,7 +1,7 @@
-//! The second reading of a journal: what a replica must be shown that starts from a checkpoint.
+//! The second pass over a journal: the records to replay into a replica that starts from a checkpoint.
 //!
-//! Streams: one record is in memory at a time. The first reading has verified everything, so an error here means that
-//! the disk changed its mind.
+//! One record is in memory at a time. The first pass has verified everything, so an error here means that the disk's
+//! content has changed since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::journal::reader::Shared;
 use crate::journal::scan::{Scan, Step};
 use crate::journal::survey::Survey;
 
-/// The records to show, in the order of the journal: all but the bodies that the checkpoint has settled. Ends after an error.
-/// What is appended later is not shown.
+/// The records to replay, in journal order: all but the bodies that the checkpoint has settled. Ends after an error.
+/// Later appends are not included.
 #[derive(Debug)]
 pub struct Replay {
     summary: Summary,
     shared: Arc<Shared>,
-    /// The bodies to be shown that stand before `from`.
+    /// The bodies to replay that precede `from`.
     early: BTreeSet<Position>,
-    /// Every body from here on is shown; none if there is no such place.
+    /// Every body from here on is replayed; none if there is no such position.
     from: Option<Position>,
     /// What is read next; none at the end.
     scan: Option<Place>,
@@ -32,7 +32,7 @@ pub struct Replay {
     end: (u32, u32),
 }
 
-/// Where the reading stands.
+/// The position of the replay.
 #[derive(Debug)]
 enum Place {
     Begin(u32),

@@ -1,8 +1,8 @@
-//! Reading a segment from end to end, and telling a torn write from damage.
+//! Scans a segment, telling a torn write from damage.
 //!
-//! A commit that was under way when the power failed leaves any of its sectors behind, in any order; nobody was told of
-//! it, and the journal is cut off at its first bad frame. What a later commit stands behind was durable: if that is bad,
-//! it is damage. The frames themselves say which: each names how far the segment was synced when it was written.
+//! A commit that a power loss interrupted leaves any of its sectors behind, in any order. It was never acknowledged, so
+//! the journal is cut off at its first bad frame. Bytes that a later commit follows were durable, so a bad frame there
+//! is damage. Each frame records how far the segment was synced when it was written, which tells the two apart.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(crate) struct Scan {
     window_start: u32,
 }
 
-/// What stands at the next place.
+/// What the scan finds next.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// A good frame.
@@ -134,7 +134,7 @@ impl Scan {
         Ok(false)
     }
 
-    /// Does a good frame stand at `at`, whatever it follows, and claim that the byte at `suspect` was synced before it?
+    /// Is there a good frame at `at`, whatever it follows, that claims that the byte at `suspect` was synced before it?
     fn claims_sync_beyond(&mut self, suspect: u32, at: u32) -> Result<bool, DiskError> {
         let stamp = self.segment.stamp;
         let room = u64::from(self.end - at) - HEAD_BYTES as u64;
@@ -146,7 +146,7 @@ impl Scan {
         Ok(stamp.is_intact(at, head, &frame[HEAD_BYTES..]))
     }
 
-    /// Exactly these bytes, which must stand before the end.
+    /// Exactly these bytes, which must lie before the end.
     fn view(&mut self, offset: u32, bytes: usize) -> Result<&[u8], DiskError> {
         let held = u64::from(self.window_start)..u64::from(self.window_start) + self.window.len() as u64;
         if !(held.contains(&u64::from(offset)) && u64::from(offset) + bytes as u64 <= held.end) {

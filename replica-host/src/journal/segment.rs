@@ -1,4 +1,4 @@
-//! A segment: one file of the journal, its name, its head, and reading from it.
+//! A segment: one file of the journal.
 //!
 //! ```text
 //! magic 8 | version u32 | group 32 | number u32 | mark 4 | chain u32 | checksum u32 | frames
@@ -79,7 +79,7 @@ impl Segment {
         if seed != field(SEGMENT_HEAD_BYTES - 4) {
             return Err(damaged("the checksum of the head of the segment does not match"));
         }
-        // Only now: a flipped bit must not pass for another program's version.
+        // Checked after the checksum, so that a flipped bit is not taken for another version.
         if field(8) != VERSION {
             return Err(JournalError::Version { segment: number, found: field(8), expected: VERSION });
         }
@@ -98,10 +98,10 @@ impl Segment {
     /// Reads one record whose position is known.
     ///
     /// # Errors
-    /// The disk fails, or what stands there is not that record.
+    /// The disk fails, or the bytes there are not that record.
     pub(crate) fn read(&self, position: Position) -> Result<Bytes, JournalError> {
         let damaged = |reason| self.damaged(position.offset, reason);
-        // Positions are read from records, too: nothing is made room for that the file cannot hold.
+        // Positions come from records too, so the length is checked against the file before allocating.
         let end = u64::from(position.offset) + HEAD_BYTES as u64 + u64::from(position.length);
         if position.length as usize > RECORD_BYTES_MAX || end > self.file.len()? {
             return Err(damaged("the length of a record is out of range"));
@@ -155,8 +155,7 @@ pub(crate) fn range(disk: &dyn Disk, first: u32) -> Result<Option<RangeInclusive
     Ok(last.map(|last| first..=last))
 }
 
-/// Only has to be unknown to those who write requests. The keys of the standard hasher come from the system's
-/// randomness.
+/// It only has to be unknown to clients. The keys of the standard hasher come from the system's randomness.
 fn random_mark() -> [u8; 4] {
     let random = RandomState::new().build_hasher().finish();
     ((random >> 32) as u32 ^ random as u32).to_be_bytes()

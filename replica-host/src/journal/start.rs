@@ -1,12 +1,12 @@
-//! Where the journal begins: which segments belong to it, and which do not any more.
+//! The file that says with which segment the journal begins.
 //!
 //! ```text
 //! magic 8 | version u32 | group 32 | first u32 | aside u32 | checksum u32
 //! ```
 //!
-//! The file `journal.start` is replaced as a whole, durably, *before* any segment is deleted or renamed. So whatever part of
-//! a truncation survives a loss of power, every reader agrees on what the journal is: the segments from `first` on. If
-//! one of those is not there, it was lost. What has a smaller number is left over, and is cleared away when the journal is
+//! The file `journal.start` is replaced as a whole, durably, *before* any segment is deleted or renamed. So whatever
+//! part of a truncation survives a loss of power, every reader agrees on what the journal is: the segments from `first`
+//! on. If one of those is not there, it was lost. Segments with smaller numbers are cleared away when the journal is
 //! opened: segments from `aside` up to `first` are a damaged journal on its way aside, all before them were truncated.
 //! Without the file the journal begins with segment 0.
 
@@ -22,7 +22,7 @@ use crate::journal::segment;
 pub(crate) struct Start {
     /// Number of the first segment.
     pub(crate) first: u32,
-    /// Segments from this one up to `first` are kept for whoever wants to know what became of them.
+    /// Segments from this one up to `first` are kept for inspection.
     pub(crate) aside: u32,
 }
 
@@ -104,8 +104,8 @@ impl Start {
     }
 }
 
-/// Moves a journal aside whole, as the damaged one it was found to be: the next opening begins an empty one. Only the
-/// newest [`DAMAGED_KEPT_MAX`] of these are kept. Gives the first words of the new names of its segments.
+/// Moves a damaged journal aside as a whole, so that the next opening begins an empty one. Only the newest
+/// [`DAMAGED_KEPT_MAX`] are kept. Returns the prefix of its segments' new names.
 ///
 /// # Errors
 /// The disk fails. The damaged journal is then still in its place, or not part of the journal any more.

@@ -1,7 +1,7 @@
-//! The first reading of a journal: everything is verified, a torn end is cut off, and the index is built.
+//! The first pass over a journal, which verifies it, cuts off a torn tail and builds the index.
 //!
-//! The survey also finds out which bodies a replica that starts from a checkpoint must be shown: those that no decision up
-//! to the checkpoint has settled. They may stand anywhere. All other records are shown whatever they are about.
+//! It also finds the bodies to replay into a replica that starts from a checkpoint: those that no decision up to the
+//! checkpoint has settled. They may be anywhere. All other records are always replayed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,9 +26,9 @@ pub(crate) struct Survey {
     pub(crate) bodies: Bodies,
     pub(crate) index: Index,
     pub(crate) end: End,
-    /// Bodies to show that stand before `from`.
+    /// Bodies to replay that precede `from`.
     pub(crate) early: BTreeSet<Position>,
-    /// The first record about an instance after the checkpoint: every body from here on is shown.
+    /// The first record about an instance after the checkpoint: every body from here on is replayed.
     pub(crate) from: Option<Position>,
     /// Bodies of decisions after the checkpoint whose positions were forgotten, with the place of the decision.
     pub(crate) forgotten: Vec<(InstanceId, Digest, Position)>,
@@ -62,7 +62,7 @@ impl Survey {
         let start = Start::read(disk, group)?;
         let numbers = segment::range(disk, start.first)?;
         if options.durability == Durability::Full && start != Start::default() {
-            // Its file may be as new as the last moment before a crash, and what it lets go of is deleted now.
+            // The start file may not be durable yet, and the segments that it releases are deleted now.
             disk.sync_names()?;
         }
         start.clear(disk)?;
@@ -122,7 +122,7 @@ impl Survey {
         if let Some(bad) = self.read()? {
             return Err(self.end.segment.damaged(bad.offset, bad.reason));
         }
-        // What was read may stand in the system's cache only; the replica will act on it, so it must be durable.
+        // What was read may be in the page cache only. The replica will act on it, so it must be durable.
         if self.options.durability == Durability::Full {
             self.end.segment.file.sync()?;
         }
@@ -143,7 +143,7 @@ impl Survey {
         make_durable(disk, &self.end.segment, self.options)
     }
 
-    /// Reads the segment at whose begin the survey stands, up to its end or to where a torn commit may begin.
+    /// Reads the current segment, up to its end or to where a torn commit may begin.
     ///
     /// # Errors
     /// The disk fails, or the segment is damaged where it was durable.
@@ -201,14 +201,14 @@ impl Survey {
         }
     }
 
-    /// Marks a body to be shown, unless it will be shown anyway.
+    /// Marks a body for replay, unless it will be replayed anyway.
     pub(crate) fn show_early(&mut self, body: Position) {
         if self.from.is_none_or(|from| body < from) {
             self.early.insert(body);
         }
     }
 
-    /// Ends the reading: what is still undecided is shown too.
+    /// Ends the pass: undecided bodies are replayed too.
     pub(crate) fn show_waiting(&mut self) {
         let waiting: Vec<Position> = self.bodies.waiting().collect();
         for body in waiting {

@@ -1,8 +1,8 @@
-//! Who a frontend is: the key its requests are sealed with, and the credential that ties it to a certificate.
+//! The identity of a frontend: its sealing key, tied to a certificate by a credential.
 //!
 //! A frontend makes a fresh Ed25519 key at every start; its public half names the frontend. Nodes admit certificates,
 //! not keys, so the key of the certificate signs a statement that names the ordering group, the frontend and the
-//! certificate. Nodes show each other this credential, so it must convince whoever was not there.
+//! certificate. Nodes show each other this credential, so a third party must be able to verify it.
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey,
@@ -68,15 +68,15 @@ pub fn verify_frontend(frontend: FrontendId, message: &[u8], signature: &Signatu
 /// Ties a frontend to the owner of a certificate, for one ordering group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
-    /// The frontend.
+    /// The frontend's id, which is its public key.
     pub frontend: FrontendId,
-    /// The certificate in DER. Whether it may have frontends is for the node to say.
+    /// The certificate in DER. The application decides whether it may have frontends.
     pub certificate: Bytes,
-    /// The certificate's key over (group, frontend, certificate).
+    /// The signature of the certificate's key over (group, frontend, certificate).
     pub signature: Bytes,
 }
 
-/// Why a key or credential is none.
+/// Why a key or credential is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// No randomness to make a key from.

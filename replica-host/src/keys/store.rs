@@ -1,9 +1,11 @@
-//! The vote keys of a group's members, kept on the disk.
+//! Stores the vote keys of a group's members on disk.
 //!
-//! Proofs in journals and checkpoints hold votes of members that may never come back. If all others restarted without their keys, nobody could
-//! verify these proofs, and no leader could be replaced. So a key is durable before the replica hears anything that it has verified.
+//! Proofs in journals and checkpoints hold votes of members that may never return. If all others restarted without
+//! their keys, none could verify these proofs, and no leader could be replaced. So a key is durable before the replica
+//! receives anything that was verified with it.
 //!
-//! The file is a list of bindings. It needs no checksum: each is signed, and what does not verify is learnt from the others again.
+//! The file is a list of bindings. It needs no checksum: each is signed, and what does not verify is learnt from the
+//! others again.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};

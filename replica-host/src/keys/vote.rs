@@ -1,8 +1,9 @@
-//! The key a replica signs its votes with: Ed25519, because every WRITE and ACCEPT is signed and verified by everybody.
+//! The key a replica signs its votes with: Ed25519, because every WRITE and ACCEPT is signed and verified by every
+//! replica.
 //!
-//! It is derived, not stored: the private key that the channel configuration pins gives the same vote key at every start
-//! and after a restore from the operator's backup, and changes exactly when the group does. Nobody who holds the vote
-//! key learns the private key it came from.
+//! It is derived, not stored: the private key that the group's configuration pins gives the same vote key at every
+//! start and after a restore from the operator's backup, and changes exactly when the group does. The vote key does not
+//! reveal the private key it came from.
 
 use std::fmt;
 
@@ -12,7 +13,7 @@ use mod_smart::{Signature, Signer};
 use super::pinned::MemberKey;
 use crate::stages::Stage;
 
-/// A vote key.
+/// The private key that signs a replica's votes.
 pub struct VoteKey {
     pair: Ed25519KeyPair,
     public: VotePublicKey,
@@ -23,7 +24,7 @@ pub struct VoteKey {
 pub struct VotePublicKey(pub [u8; 32]);
 
 impl VoteKey {
-    /// The vote key of the owner of `pinned`. Give it the key by which the channel configuration knows this replica.
+    /// Derives the vote key from `pinned`, the key by which the group's configuration knows this replica.
     ///
     /// # Panics
     /// The system has no memory left.

@@ -1,11 +1,10 @@
-//! The statement that ties a vote key to a consenter.
+//! The statement that ties a vote key to a member.
 //!
-//! It names group, replica and vote key, and is signed by the key that the channel configuration names for the consenter:
-//! its enrolment identity (type BFT) or its server TLS certificate (type etcdraft). It stands alone, so it can be passed
-//! on by anybody.
+//! It names group, replica and vote key, and is signed by the member's pinned key (in Fabric, for example, the key of
+//! its enrolment identity or of its server TLS certificate). It is self-contained, so any node can forward it.
 //!
-//! The vote key does not sign it. A liar could bind another replica's vote key as its own; all it gains is that votes of
-//! that replica count for itself as well, and a liar may vote as it likes anyway.
+//! The vote key does not sign it, so a malicious replica could bind another's vote key as its own. That replica's votes
+//! would then count for both, which gains nothing: a malicious replica can vote as it likes anyway.
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -17,17 +16,17 @@ use super::{VoteKey, VotePublicKey};
 /// "In this group, votes of this replica are signed with this key."
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoteBinding {
-    /// The ordering group.
+    /// The group in which the binding holds.
     pub group: GroupId,
-    /// The replica.
+    /// The replica that votes.
     pub replica: ReplicaId,
     /// Its vote key.
     pub vote_key: VotePublicKey,
-    /// The pinned key's Fabric signature over the three.
+    /// The pinned key's signature over the other three fields.
     pub signature: Bytes,
 }
 
-/// Why a binding is not believed.
+/// Why a binding is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BindingReject {
     /// It was made for another ordering group.
@@ -42,7 +41,7 @@ pub enum BindingReject {
 }
 
 impl VoteBinding {
-    /// Binds a vote key with the key that the channel configuration names for this replica.
+    /// Binds a vote key with this replica's pinned key.
     #[must_use]
     pub fn sign(group: GroupId, replica: ReplicaId, vote_key: &VoteKey, pinned: &impl MemberKey) -> Self {
         let vote_key = vote_key.public();
@@ -50,10 +49,10 @@ impl VoteBinding {
         Self { group, replica, vote_key, signature }
     }
 
-    /// Does the pinned key of `replica` say this, in `group`?
+    /// Verifies that the pinned key of `replica` signed this for `group`.
     ///
     /// # Errors
-    /// It says something else, or somebody else says it.
+    /// It names another group or replica, or another key signed it.
     pub fn verify(&self, group: GroupId, replica: ReplicaId, pinned: &PinnedKey) -> Result<(), BindingReject> {
         if self.group != group {
             return Err(BindingReject::Group(self.group));
@@ -98,7 +97,7 @@ fn preimage(group: GroupId, replica: ReplicaId, vote_key: VotePublicKey) -> Vec<
     preimage
 }
 
-/// Longer than any signature of a kind of key that a channel can name.
+/// Longer than any signature of a supported kind of pinned key.
 const SIGNATURE_BYTES_MAX: usize = 160;
 
 #[cfg(test)]

@@ -2,9 +2,10 @@
 //!
 //! A vote key enters by a binding under the member's pinned key. Reads take no lock.
 //!
-//! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each member another key, and
-//! a proof with its vote must hold at all of them, or correct replicas would refuse each other's STOPDATA. So both bindings are passed on, and
-//! whoever has them takes any signature as that replica's: it is one of the `f`, and could have signed anything.
+//! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each
+//! member another key, and a proof with its vote must hold at all of them, or correct replicas would refuse each
+//! other's STOPDATA. So both bindings are passed on, and a node that has both accepts any signature as that replica's:
+//! it is one of the `f`, and could have signed anything.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -47,7 +48,7 @@ pub enum BindError {
     /// The group has no such replica.
     #[error("the group has no replica {0}")]
     Unknown(ReplicaId),
-    /// The binding is not believed.
+    /// The binding does not verify.
     #[error(transparent)]
     Reject(#[from] BindingReject),
     /// The vote key is not one.
@@ -72,8 +73,7 @@ impl VoteKeys {
         self.group
     }
 
-    /// Checks a binding and believes it from now on. Say it to the keyring as often as you hear it: what is known costs
-    /// nothing.
+    /// Verifies a binding and accepts it from now on. Repeating a known binding costs nothing.
     ///
     /// # Errors
     /// See [`BindError`]. Nothing changes then, but that the first conflict of a replica is remembered.
@@ -107,7 +107,7 @@ impl VoteKeys {
         Some(self.votes.load().get(replica.index())?.as_ref()?.binding.clone())
     }
 
-    /// All bindings that are known. They stand alone: others believe them whoever shows them, and so does a later run of
+    /// All known bindings. They are self-contained: other nodes accept them from any sender, and so does a later run of
     /// this node.
     #[must_use]
     pub fn bindings(&self) -> Vec<VoteBinding> {
@@ -227,7 +227,7 @@ mod tests {
             member.verify_replica(ReplicaId(replica), b"vote", &key.sign(b"vote"))
         };
         assert!(!holds(&members[0], 0, &vote_keys[1]));
-        // The last one hears of all keys from the second only.
+        // The last member learns all keys from the second only.
         for (teller, hearer) in [(&members[0], &members[1]), (&members[1], &members[2]), (&members[1], &first)] {
             assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
             assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));

@@ -1,8 +1,8 @@
-//! Keeps what libraries say in the log readable when strangers decide how often they say it.
+//! Rate-limits the log lines of libraries, which remote peers can trigger at will.
 //!
-//! The libraries behind the sockets (TLS, HTTP/2) warn of each visitor that breaks a rule, and anybody can be such a visitor as often as he
-//! likes. Each of their warnings is written a few times in a while, and counted otherwise. What only an operator who asks for it sees, at the
-//! levels `debug` and `trace`, is left alone.
+//! The TLS and HTTP/2 libraries warn of each peer that breaks a rule, and any host can do that repeatedly. Each warning
+//! is written a few times per interval, and counted otherwise. The levels `debug` and `trace`, which an operator has to
+//! ask for, are not limited.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! Keeps a log readable when somebody else decides how often something happens.
+//! Rate-limits a log line that others can trigger.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Text that others have written, in one line of a log or a terminal.
+//! Makes untrusted text safe for one line of a log or a terminal.
 //!
-//! Nodes, clients and certificates say things that end in log lines. A control character among them ends the line and begins one that nobody
-//! wrote, or tells the terminal what to do; a few other characters turn the direction in which text is read. They are written as escapes
-//! here, and what is too long is cut: a reader learns that it was there, and how much of it.
+//! Text from nodes, clients and certificates ends up in log lines. A control character in it could forge a new line or
+//! command the terminal, and a few other characters reverse the direction of reading. They are escaped here. Text that
+//! is too long is cut, with a note of its full length.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,7 +1,7 @@
-//! Where links of other replicas come in: one door per process, in front of the meshes of all its groups.
+//! Routes each inbound connection to the mesh of the group that it names. There is one acceptor per process.
 //!
-//! A connection whose certificate no group names is closed before it can say anything. The rest have a few seconds for
-//! their Hello; it names the group, and the mesh of that group judges the rest.
+//! A connection whose certificate no group names is closed before anything is read. The others have a few seconds for
+//! their Hello, which names the group; that group's mesh verifies the rest.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::net::listener::{Accepted, Socket};
 use crate::stages::Stage;
 use crate::tls::Spki;
 
-/// Routes accepted links to the mesh of the group they name. Clones are the same door.
+/// Routes accepted links to the mesh of the group they name. Clones are the same acceptor.
 #[derive(Clone, Debug, Default)]
 pub struct MeshAcceptor {
     inner: Arc<Inner>,
@@ -34,28 +34,28 @@ pub struct MeshAcceptor {
 #[derive(Debug, Default)]
 struct Inner {
     meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
-    /// Places for connections that have not said Hello, for each known key; only those in use are kept.
+    /// Permits for connections that have not sent their Hello, per known key. Only those in use are kept.
     places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
     pace: LogPace,
     tally: Tally,
 }
 
-/// How often what happened to connections that were not, or not yet, links.
+/// The outcomes of inbound connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MeshAcceptorCounters {
     /// Links taken.
     pub accepted: u64,
     /// Connections with a certificate that no group names.
     pub strangers: u64,
-    /// Connections that were one too many, or said no Hello in time, or said something else.
+    /// Connections that were one too many, or sent no Hello in time, or sent something else.
     pub garbled: u64,
     /// Hellos of another version of the protocol.
     pub versions: u64,
     /// Hellos for a group that this node does not serve.
     pub groups: u64,
-    /// Hellos of a replica under a certificate that the channel configuration does not name for it.
+    /// Hellos of a replica under a certificate that the group's configuration does not name for it.
     pub pins: u64,
-    /// Hellos whose vote key binding is not believed.
+    /// Hellos whose vote key binding was rejected.
     pub bindings: u64,
     /// Hellos of a replica that is kept out for a while, because it sent garbage.
     pub banned: u64,
@@ -74,7 +74,7 @@ struct Tally {
 }
 
 impl MeshAcceptor {
-    /// A door with no mesh behind it.
+    /// An acceptor without meshes.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -85,12 +85,12 @@ impl MeshAcceptor {
         self.inner.meshes().insert(mesh.group(), Arc::clone(&mesh.shared));
     }
 
-    /// Takes no more links for this group. Those that stand end with the mesh.
+    /// Accepts no more links for this group. Open ones end with the mesh.
     pub fn close(&self, group: GroupId) {
         self.inner.meshes().remove(&group);
     }
 
-    /// Takes connections until nobody sends them any more. Dropping the future closes all links that came in here.
+    /// Accepts connections until the queue is closed. Dropping the future closes all inbound links.
     pub async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
         let mut links = JoinSet::new();
         while let Some(connection) = accepted.recv().await {
@@ -113,7 +113,7 @@ impl MeshAcceptor {
         while links.join_next().await.is_some() {}
     }
 
-    /// How often what happened so far.
+    /// The outcomes so far.
     #[must_use]
     pub fn counters(&self) -> MeshAcceptorCounters {
         let tally = &self.inner.tally;
@@ -139,7 +139,7 @@ impl Inner {
         self.meshes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The key of the visitor, if any group names it for dialling.
+    /// The peer's key, if any group names it as a client key.
     fn known_key(&self, connection: &Accepted) -> Option<Spki> {
         let shown = connection.certificates.first().and_then(|certificate| Spki::of_certificate(certificate).ok());
         let is_known = |key: &Spki| {
@@ -158,7 +158,7 @@ impl Inner {
         known
     }
 
-    /// A place for a visitor who has not said Hello yet.
+    /// A permit for a connection that has not sent its Hello yet.
     fn place(&self, key: &Spki) -> Option<OwnedSemaphorePermit> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         places.retain(|known, semaphore| known == key || semaphore.available_permits() < GREETINGS_PER_KEY_MAX);
@@ -166,7 +166,7 @@ impl Inner {
         Arc::clone(semaphore).try_acquire_owned().ok()
     }
 
-    /// Hears the Hello and judges it. `None` if there will be no link.
+    /// Reads and verifies the Hello. `None` if there will be no link.
     async fn greet(&self, connection: Accepted, key: &Spki) -> Option<(Arc<Shared>, Hello, Reader, Writer)> {
         let peer = connection.peer;
         let (near, far) = tokio::io::split(connection.socket);
@@ -227,7 +227,7 @@ async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
     }
 }
 
-/// Tells the other side why, if it takes the trouble to listen.
+/// Sends the reason for the refusal, best effort.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
     let refusal = Refusal { version: MESH_VERSION, reason: reject.to_string() };
     let saying = async {

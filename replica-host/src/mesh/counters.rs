@@ -1,4 +1,4 @@
-//! What happened on the links with one peer.
+//! The counters of the links with one peer.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,15 +11,15 @@ use mod_smart::ReplicaId;
 /// Figures of the links with one peer since the mesh was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PeerCounters {
-    /// The peer.
+    /// The peer's replica number.
     pub replica: u16,
     /// Where it is dialled.
     pub address: String,
-    /// Does the link to it stand?
+    /// Is the outbound link up?
     pub connected: bool,
-    /// Does the link from it stand?
+    /// Is the inbound link up?
     pub heard: bool,
-    /// Links to it that came to stand.
+    /// Outbound links that came up.
     pub links: u64,
     /// Attempts to dial it that failed, refusals included.
     pub dials_failed: u64,
@@ -31,26 +31,26 @@ pub struct PeerCounters {
     pub frames_in: u64,
     /// Their bytes.
     pub bytes_in: u64,
-    /// Frames that gave way to newer ones or were outdated.
+    /// Frames dropped for newer ones, or as outdated.
     pub dropped: u64,
     /// Bytes that wait to be sent.
     pub queued_bytes: u64,
     /// What was not accepted from it, by reason.
     pub rejects: BTreeMap<&'static str, u64>,
-    /// Why it last refused a link, if none has stood since.
+    /// Why it last refused a link, if none has come up since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
 
 impl PeerCounters {
-    /// Do links stand in both directions?
+    /// Are the links up in both directions?
     #[must_use]
     pub const fn is_linked(&self) -> bool {
         self.connected && self.heard
     }
 }
 
-/// The figures while they grow.
+/// The live counters.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     connected: AtomicBool,
@@ -94,7 +94,7 @@ impl Meter {
         self.heard.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Does a link from it stand?
+    /// Is an inbound link up?
     pub(super) fn is_heard(&self) -> bool {
         self.heard.load(Ordering::Relaxed) > 0
     }

@@ -1,4 +1,4 @@
-//! The link we dial: everything this replica says to one peer leaves through it.
+//! The outbound link: everything that this replica sends to one peer leaves here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,9 +47,8 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
     forget_outdated(&peer);
 }
 
-/// Waits before the next attempt, and says how long to wait after it. A peer that shows up is dialled at once, and the
-/// waits begin anew: it may be gone again soon, and what it misses until then it has to be sent later. That it showed up
-/// while an attempt failed counts too.
+/// Waits before the next attempt, and returns the wait after that. A peer that shows up, even during a failed attempt,
+/// is dialled at once and the back-off is reset: it may be gone again soon, and what it misses must be resent later.
 async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut watch::Receiver<u64>) -> Duration {
     let wait_max = if peer.meter.is_heard() { limits.redial_heard_max } else { limits.redial_max };
     let wait = wait.min(wait_max);
@@ -59,7 +58,7 @@ async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut w
     }
 }
 
-/// One attempt: why it ended, and how long the link stood if it came to that.
+/// One attempt: why it ended, and how long the link was up, if it came up.
 async fn run_once(
     shared: &Shared,
     peer: &PeerState,
@@ -82,7 +81,7 @@ async fn run_once(
     }
     peer.meter.on_connected();
     peer.show_up();
-    // What was to be dialled for stands.
+    // Our own link is no reason to dial again.
     up.mark_unchanged();
     tracing::info!(replica = %peer.replica, address = peer.addresses(), "link stands");
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
@@ -209,7 +208,7 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, frames: V
     writer.flush().await
 }
 
-/// The acceptor says nothing but that it is there.
+/// The acceptor sends only signs of life.
 async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, reader: &mut FrameReader<R>) -> LinkEnd {
     loop {
         let frame = match timeout(shared.limits.silence_max, reader.read_frame()).await {
@@ -227,7 +226,8 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, reader: &mut FrameR
     }
 }
 
-/// The peer that is down for hours must not fill the log: a link that stood and fell is always said, the rest at a pace.
+/// A peer that is down for hours must not fill the log: the loss of a link is always logged, failed attempts are
+/// rate-limited.
 fn log_end(peer: &PeerState, end: &LinkEnd, stood: bool) {
     let (replica, address) = (peer.replica, peer.addresses());
     if stood {
@@ -237,7 +237,7 @@ fn log_end(peer: &PeerState, end: &LinkEnd, stood: bool) {
     }
 }
 
-/// Why a link does not stand, or stands no longer.
+/// Why a link did not come up, or went down.
 #[derive(Debug, thiserror::Error)]
 enum LinkEnd {
     #[error(transparent)]
@@ -260,7 +260,7 @@ enum LinkEnd {
     WrongReplica,
     #[error("the other side sent a frame that does not belong here")]
     Unexpected,
-    /// Nobody takes the mesh's events any more.
+    /// The receiver of the mesh's events is gone.
     #[error("the node is stopping")]
     Unheard,
 }

@@ -1,7 +1,7 @@
-//! Frames of the mesh and their bytes.
+//! The wire format of the mesh's frames.
 //!
-//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and notices from the dialer. A notice of an unknown kind is passed over, and so are bytes behind
-//! the known fields of one: a later release may add both without asking.
+//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and notices from the dialer. A notice of an unknown kind is
+//! ignored, and so are bytes after the known fields of one: a later release may add both without asking.
 //!
 //! A Hello begins with the version, and that much stays true in every version, so that an incompatible one can be
 //! refused by name.
@@ -21,9 +21,9 @@ pub const MESH_VERSION: u16 = 1;
 /// What comes over a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MeshFrame {
-    /// Who is there; the first frame of either side.
+    /// Identifies the sender; the first frame of either side.
     Hello(Hello),
-    /// "I do not take this link": the acceptor's version, and why.
+    /// The acceptor refuses the link.
     Refused(Refusal),
     /// A message of the core. Dialer to acceptor, like the next three.
     Consensus {
@@ -36,14 +36,14 @@ pub enum MeshFrame {
     Introduce {
         /// The group it is to serve.
         group: GroupId,
-        /// Who it is.
+        /// Its credential.
         credential: Credential,
     },
-    /// A vote key that the sender believes in; not its own, that is in the Hello.
+    /// A vote key that the sender has accepted. Its own is in the Hello.
     Binding(VoteBinding),
-    /// "Are you there?"
+    /// A liveness probe.
     Ping,
-    /// "Yes." Acceptor to dialer.
+    /// The answer to a ping. Acceptor to dialer.
     Pong,
 }
 
@@ -52,11 +52,11 @@ pub enum MeshFrame {
 pub struct Hello {
     /// The ordering group it means.
     pub group: GroupId,
-    /// Who it is in that group.
+    /// The sender's place in that group.
     pub replica: ReplicaId,
     /// Its vote key.
     pub binding: VoteBinding,
-    /// What it takes the group for.
+    /// The members and settings that the sender assumes.
     pub terms: HandshakeParameters,
 }
 
@@ -164,7 +164,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<Refusal, MeshFrameError> {
     if reason.len() > REASON_BYTES_MAX {
         return Err(CodecError::Count(reason.len() as u64).into());
     }
-    // It goes to a log: nothing in it may break a line or pretend to be another.
+    // It is logged, so it must not break a line or forge another.
     let reason = String::from_utf8_lossy(&reason).replace(char::is_control, " ");
     Ok(Refusal { version, reason })
 }

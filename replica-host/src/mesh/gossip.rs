@@ -1,11 +1,10 @@
-//! What a peer is told besides consensus: the frontends and vote keys in our keyring that it has not heard of on this
-//! connection.
+//! Sends a peer the frontends and vote keys that it has not received on this connection.
 //!
-//! Of frontends only nodes of earlier versions need to hear, which believe nobody else. They take one credential for a
-//! frontend and object to a second, so one is told, whichever it is: any makes them believe what the frontend has sealed.
+//! Only nodes of earlier versions need the frontends, because they accept no others. They take one credential per
+//! frontend and reject a second, so only one is sent; any one makes them accept the frontend's seals.
 //!
-//! The keyring is the one list. A link remembers what it has told and tells the difference, at its start and after each
-//! change, so nothing is queued, nothing is lost with a connection, and nothing is told twice over one.
+//! The keyring is the only list. A link remembers what it has sent and sends the difference, at its start and after
+//! each change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use super::announcements::Announcements;
 use super::frame::MeshFrame;
 use crate::keys::VoteKeys;
 
-/// What one connection has told.
+/// What one connection has sent.
 #[derive(Debug)]
 pub(super) struct Gossip {
     keyring: Arc<VoteKeys>,
@@ -31,7 +30,7 @@ pub(super) struct Gossip {
 }
 
 impl Gossip {
-    /// Nothing told yet. The two ends of the link know their own bindings from the Hellos.
+    /// Nothing sent yet. The two ends of the link know their own bindings from the Hellos.
     pub(super) fn new(keyring: Arc<VoteKeys>, announcements: Arc<dyn Announcements>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
@@ -47,7 +46,7 @@ impl Gossip {
         }
     }
 
-    /// Waits until there may be something to tell, which is so at first. Cancel-safe.
+    /// Waits until there may be something to send, which is so at first. Cancel-safe.
     pub(super) async fn changed(&mut self) {
         let credentials = async { self.credential_changes.as_mut()?.changed().await.ok() };
         tokio::select! {
@@ -58,7 +57,7 @@ impl Gossip {
         }
     }
 
-    /// The frames that tell the vote keys that have not been told. Cheap if there are none.
+    /// The frames of the vote keys that have not been sent. Cheap if there are none.
     pub(super) fn new_vote_keys(&mut self) -> Vec<Bytes> {
         if self.vote_keys.len() == self.keyring.binding_count() {
             return Vec::new();
@@ -68,7 +67,7 @@ impl Gossip {
         new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
     }
 
-    /// The frames that tell what has not been told.
+    /// The frames of everything that has not been sent.
     pub(super) fn news(&mut self) -> Vec<Bytes> {
         let mut frames = self.new_vote_keys();
         let group = self.keyring.group();

@@ -1,4 +1,4 @@
-//! The link a peer has dialled: everything it says to this replica arrives here.
+//! The inbound link: everything that one peer sends to this replica arrives here.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use crate::keys::BindError;
 use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
 use crate::tls::Spki;
 
-/// Why a Hello makes no link.
+/// Why a Hello is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GreetingReject {
     #[error("no Hello in time")]
@@ -49,7 +49,7 @@ impl From<MeshFrameError> for GreetingReject {
     }
 }
 
-/// May the owner of this TLS key have a link as the replica it says it is?
+/// May the owner of this TLS key have a link as the replica that its Hello names?
 pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
     let peer = shared.peers.get(&hello.replica).ok_or(GreetingReject::Replica(hello.replica))?;
     if !peer.directory.is_client_key(hello.replica, key) {
@@ -183,8 +183,8 @@ async fn on_notice(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Ne
     Ok(Next::Read)
 }
 
-/// What a peer tells and we do not take need not be its fault: our configurations may differ for a while, and a liar may
-/// have told it another vote key. So the link stays, and a flood only slows down its sender.
+/// Rejected gossip need not be the peer's fault: our configurations may differ for a while, and a malicious replica may
+/// have sent it another vote key. So the link stays, and a flood only slows down its sender.
 async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
     peer.meter.on_reject(reason);
     if let Some(held_back) = peer.reject_pace.due() {
@@ -202,7 +202,7 @@ enum Next {
 enum LinkEnd {
     /// The connection is closed, broken or silent.
     Lost,
-    /// The peer has dialled again, or what it said was rejected further inside.
+    /// The peer has dialled again, or a later stage rejected one of its messages.
     Replaced,
     Stopping,
     /// No correct replica sends this: the reason for the counter, and for the log.

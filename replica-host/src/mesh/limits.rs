@@ -1,8 +1,8 @@
-//! Every bound and wait of the mesh.
+//! The limits of the mesh.
 
 use std::time::Duration;
 
-/// Bounds and waits of the links of one mesh. The defaults are for production; tests shorten them.
+/// Bounds and timeouts of the links of one mesh. The defaults are for production; tests shorten them.
 #[derive(Clone, Debug)]
 pub struct MeshLimits {
     /// Bytes that may wait to be sent to one peer; a single larger frame is taken alone.
@@ -17,16 +17,16 @@ pub struct MeshLimits {
     pub redial_min: Duration,
     /// The wait before a peer is dialled again, at most.
     pub redial_max: Duration,
-    /// The same while a link from that peer stands: then it is up, and what keeps us out is about to pass.
+    /// The same while an inbound link from that peer is up: the peer runs, so the obstacle is about to pass.
     pub redial_heard_max: Duration,
-    /// How long a link must have stood for the next wait to be the shortest again.
+    /// How long a link must have been up for the back-off to be reset.
     pub steady_after: Duration,
     /// How long a link must have been down for what waits to be outdated: it is forgotten, the core starts from
     /// [`super::MeshEvent::Connected`].
     pub outdated_after: Duration,
     /// How often the dialer asks whether the other side is still there.
     pub ping_interval: Duration,
-    /// How long the other side may say nothing, and how long a write may stand still.
+    /// How long the other side may be silent, and how long a write may stall.
     pub silence_max: Duration,
     /// How long a peer that sent garbage is kept out.
     pub penalty: Duration,
@@ -63,7 +63,7 @@ impl MeshLimits {
         (self.inflight_frames_max as usize + LINK_EVENTS_MAX) * peers.max(1)
     }
 
-    /// How long writing so many bytes may take: a slow link is fine, one that stands still is not.
+    /// The timeout of writing this many bytes. A slow link is fine, a stalled one is not.
     pub(super) fn write_time_max(&self, bytes: usize) -> Duration {
         self.silence_max + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64)
     }
@@ -72,11 +72,11 @@ impl MeshLimits {
 /// Room for Connected and Disconnected beside a peer's messages.
 const LINK_EVENTS_MAX: usize = 64;
 
-/// The slowest link that is any good.
+/// The slowest usable link.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
-/// Connections under one certificate whose other end has not said Hello yet: more than the groups two nodes share, and
-/// few enough that nobody can take the others' places.
+/// Connections under one certificate that have not sent their Hello yet: more than the groups that two nodes share, and
+/// too few to crowd out other peers.
 pub(super) const GREETINGS_PER_KEY_MAX: usize = 16;
 
 /// How long the other side has for its Hello.

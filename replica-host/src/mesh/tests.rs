@@ -160,7 +160,7 @@ async fn another_certificate_and_address_hold_once_they_are_in_force_for_links_t
     let mut nodes = world.all().await;
     let old = world.members[1].identity.clone();
     world.renew(1).await;
-    // In force while the old link stands, which is left alone.
+    // In force while the old link is up, which is left alone.
     world.tell(1, world.members[1].identity.spki().unwrap(), world.address(1));
     nodes[1].mesh.send(ReplicaId(0), b"over the old link");
     assert_eq!(&nodes[0].message().await.1[..], b"over the old link");
@@ -421,7 +421,7 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
     world.limits.silence_max = Duration::from_millis(200);
     let mute = world.listen_as(1).await;
     let mut node = world.start(0).await;
-    // Dialled by the node: we take what it says, but do not answer its pings.
+    // Dialled by the node: we read its frames but do not answer its pings.
     let mut link = mute.accept().await;
     node.connected([1]).await;
     let mut pings = 0;
@@ -430,7 +430,7 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
     }
     assert!(pings >= 3, "{pings}");
     assert!(matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1))));
-    // Dialled by us: while we ask, we are answered; then we are forgotten.
+    // Dialled by us: our pings are answered, and once they stop the link is dropped.
     let mut fake = world.join_as(1, 0).await;
     assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
     for _ in 0..10 {

@@ -1,13 +1,14 @@
-//! File descriptors: as many as the system grants, and the last of them for this program's own files. A node that cannot open the next file
-//! of its journal has to end, and neither clients nor their number may bring that about.
+//! Reserves the last file descriptors for this program's own files.
+//!
+//! A node that cannot open the next file of its journal has to stop, and no number of clients may cause that.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Takes as many as the system lets this process have. Most shells and service managers begin with 1,024, for the sake of programs from
-/// before `poll`.
+/// Raises the soft limit to the hard limit. Most shells and service managers set 1,024, for programs that predate
+/// `poll`.
 pub fn raise_limit() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(soft, hard)| if soft < hard { setrlimit(Resource::RLIMIT_NOFILE, hard, hard) } else { Ok(()) });
@@ -41,5 +42,5 @@ fn limit() -> u64 {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft)
 }
 
-/// Enough for each file of a journal, a checkpoint and some ledgers to be followed by the next.
+/// Enough to open the next file of a journal, of a checkpoint and of several stores of the application.
 const RESERVE: u64 = 128;

@@ -1,9 +1,9 @@
-//! How the members of an ordering group are reached, and by which TLS keys they are known: now.
+//! The current addresses and TLS keys of an ordering group's members.
 //!
-//! The channels of a group say it, each in its configuration in force, and configurations change while nodes and
-//! frontends run. So nobody keeps an address or a key: whoever dials, or judges who has dialled, looks here. Links that
-//! stand are left alone. Channels may differ for a while, or for good: what any of them says holds, and a dialler tries it
-//! in the order of their names.
+//! The application supplies them in one or more configurations (in Fabric, for example, one per channel), which change
+//! at run time. So nothing caches an address or a key: every dial and every check of a peer looks here. Open links are
+//! not affected. Configurations may differ, briefly or for good: the contacts of all of them are valid, and a dialler
+//! tries them in the order given.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use tokio_rustls::client::TlsStream;
 use crate::tls::identity::TlsIdentity;
 use crate::tls::{self, ServerTrust, Spki, TlsError};
 
-/// How one channel configuration says that a member is reached and known.
+/// A member's address and TLS keys according to one configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
     /// `host:port` to dial.
@@ -65,7 +65,7 @@ pub struct Directory {
 pub struct DialError(pub Vec<(String, TlsError)>);
 
 impl Directory {
-    /// Asks `look` whenever somebody wants to know.
+    /// Calls `look` on every lookup.
     #[must_use]
     pub fn new(look: impl Fn() -> Arc<Contacts> + Send + Sync + 'static) -> Self {
         Self { look: Box::new(look), rewritten: Arc::default() }
@@ -84,9 +84,9 @@ impl Directory {
         Self::fixed(contacts_of([group.contacts()], &BTreeMap::new()))
     }
 
-    /// What the configurations say that `in_force` gives, in that order; those of other groups say nothing. While there is
-    /// none, the last answer holds; at first that is what `group` says. In the place of an address that `rewritten` has as
-    /// a key, its value is dialled.
+    /// Follows the configurations that `in_force` returns, in that order, ignoring those of other groups. While there
+    /// is none, the last answer stays valid, at first that of `group`. An address that is a key of `rewritten` is
+    /// replaced by its value.
     #[must_use]
     pub fn following<M: Members>(
         group: &M,
@@ -118,7 +118,7 @@ impl Directory {
         (self.look)().get(member.index()).cloned().unwrap_or_default()
     }
 
-    /// The addresses of a member, for people.
+    /// The addresses of a member, for display.
     #[must_use]
     pub fn addresses(&self, member: ReplicaId) -> String {
         let mut addresses: Vec<_> = self.contacts(member).into_iter().map(|contact| contact.address).collect();
@@ -139,8 +139,8 @@ impl Directory {
         (self.look)().iter().flatten().any(|contact| contact.client_key == *key)
     }
 
-    /// Connects to a member for one protocol, showing `identity`, and makes sure that it is the member: the first of its
-    /// contacts that leads to it.
+    /// Connects to a member for one protocol, showing `identity`, and makes sure that it is the member: the first of
+    /// its contacts that leads to it.
     ///
     /// # Errors
     /// None of them does.
@@ -189,7 +189,7 @@ struct Known<C> {
 }
 
 impl<C> Known<C> {
-    /// Strangers can make us look as often as they dial, so equal configurations are not read twice.
+    /// Any host can trigger a lookup by dialling, so unchanged configurations are not read again.
     fn update(&mut self, configs: Vec<Arc<C>>, group: &impl Members<Config = C>, rewritten: &BTreeMap<String, String>) {
         let is_same = |(left, right): (&Arc<C>, &Arc<C>)| Arc::ptr_eq(left, right);
         if configs.len() == self.configs.len() && configs.iter().zip(&self.configs).all(is_same) {

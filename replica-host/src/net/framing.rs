@@ -60,7 +60,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.frame_bytes_max = frame_bytes_max;
     }
 
-    /// Bytes that have arrived and are in no frame that was given yet.
+    /// Bytes that have arrived but were not returned in a frame yet.
     #[must_use]
     pub fn arrived_bytes(&self) -> usize {
         self.buffer.len()
@@ -69,8 +69,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// The next frame; `None` when the other side has closed the connection between two frames. Cancel-safe.
     ///
     /// # Errors
-    /// The connection failed, or what arrived is not a frame: nothing more can be read then. A frame that is too long is still there, and can
-    /// be read once it is allowed.
+    /// The connection failed, or what arrived is not a frame: nothing more can be read then. A frame that is too long
+    /// is still there, and can be read once it is allowed.
     pub async fn read_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         loop {
             if let Some(frame) = self.take_frame()? {
@@ -96,7 +96,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         let whole = self.buffer.split_to(LENGTH_BYTES + length);
         let kind = whole[LENGTH_BYTES];
-        // A payload that lives long must not keep more alive than itself: a small one is copied, and after a large one the beginning of the next.
+        // A long-lived payload must not pin a larger buffer. A small payload is copied; after a large one, the start of
+        // the next frame is.
         let payload = if length <= COPY_BYTES_MAX {
             Bytes::copy_from_slice(&whole[LENGTH_BYTES + 1..])
         } else {
@@ -111,8 +112,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(u32::from_be_bytes(*length) as usize)
     }
 
-    /// Doubles what is there, up to the end of the frame: the copying stays linear and so does what a sender can cost. Gives how much is to be read
-    /// at most, so that little comes along that belongs to the next frame.
+    /// Doubles the buffer, up to the end of the frame, so that copying and a sender's cost in memory stay linear.
+    /// Returns the most to read, so that little of the next frame comes along.
     fn make_room(&mut self) -> usize {
         let wanted = self.announced().map_or(0, |length| LENGTH_BYTES + length);
         let missing = wanted.saturating_sub(self.buffer.len());
@@ -135,7 +136,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         Self { io, buffer: BytesMut::new() }
     }
 
-    /// Adds a whole frame, as [`encode_frame`] made it. Writes only when enough has come together.
+    /// Adds a whole frame, as [`encode_frame`] made it. Writes only when enough is buffered.
     ///
     /// # Errors
     /// The connection failed.
@@ -150,7 +151,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         Ok(())
     }
 
-    /// Sends what has come together.
+    /// Sends what is buffered.
     ///
     /// # Errors
     /// The connection failed.
@@ -159,7 +160,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self.io.flush().await
     }
 
-    /// Says to the other side that nothing more will come.
+    /// Flushes, and closes the writing half.
     ///
     /// # Errors
     /// The connection failed.
@@ -182,7 +183,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 /// without a copy.
 ///
 /// # Panics
-/// The payload is longer than [`FRAME_BYTES_MAX`], which the bounds on envelopes and blocks exclude.
+/// The payload is longer than [`FRAME_BYTES_MAX`], which the application's bounds must exclude.
 #[must_use]
 pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
     let length = 1 + parts.iter().map(|part| part.len()).sum::<usize>();
@@ -200,10 +201,10 @@ fn cut_off() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the connection ended inside a frame")
 }
 
-/// Most bytes of a frame after its length: a block of 100 MiB and what belongs to it.
+/// Most bytes of a frame after its length: a payload of 100 MiB and its overhead.
 pub const FRAME_BYTES_MAX: usize = 110 << 20;
 
-/// Most bytes of a frame before the sender has said who it is.
+/// Most bytes of a frame before the sender has identified itself.
 pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// So many bytes of small frames go into one write.

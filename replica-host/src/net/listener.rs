@@ -1,14 +1,15 @@
-//! The sockets other machines connect to: one TLS listener for three protocols, told apart by ALPN.
+//! The listening socket: one TLS listener for three protocols, told apart by ALPN.
 //!
-//! `h2`, or no ALPN at all, is gRPC; [`tls::ALPN_MESH`] and [`tls::ALPN_FRONTEND`] are the private protocols. What comes out is an
-//! authenticated byte stream in the bounded queue of its [`Acceptor`], with the peer's address and the certificates whose
-//! key it has proved to hold. Whether those certificates are the right ones is the business of whoever takes it from
-//! there; that there is one at all is checked here for the private protocols. Contract 1.2.
+//! `h2`, or no ALPN at all, is gRPC; [`tls::ALPN_MESH`] and [`tls::ALPN_FRONTEND`] are the private protocols. Each
+//! connection arrives as an authenticated byte stream in the bounded queue of its [`Acceptor`], with the peer's address
+//! and the certificates whose key it has proved to hold. The private protocols require a certificate, but the consumer
+//! decides whether it is the right one. For Fabric's requirements, as an example, see
+//! docs/fabric-contract.md#transport.
 //!
-//! Bounds: each door has its own number of open connections, so that clients cannot take the place of other nodes. A door that knows
-//! members and frontends judges the certificate before it gives a place, and at every door whoever has most connections gives way
-//! ([`places`]). Handshakes are bounded in time and in number. When too many run at once, the oldest gives way once it has had a fair
-//! chance: who connects and then says nothing disturbs nobody else.
+//! Each acceptor has its own bound on open connections, so that clients cannot crowd out other nodes. A classifying
+//! acceptor looks at the certificate before it grants a place, and every acceptor evicts from the peer with the most
+//! connections ([`PlaceLimits`]). Handshakes are bounded in time and in number. When too many run at once, the oldest
+//! is aborted once it has had its fair time, so a peer that connects and stays silent disturbs no other.
 
 mod acceptor;
 mod handshakes;
@@ -62,7 +63,7 @@ pub struct ListenerLimits {
     pub handshake_time_max: Duration,
     /// Handshakes that may run at once.
     pub handshakes_max: usize,
-    /// How long a handshake is safe from giving way to a newer one.
+    /// How long a handshake is safe from eviction by a newer one.
     pub handshake_fair_time: Duration,
 }
 
@@ -86,7 +87,7 @@ pub struct ListenError {
     pub source: io::Error,
 }
 
-/// A listener at work. Dropping it closes the socket; accepted connections live on.
+/// A running listener. Dropping it closes the socket; accepted connections live on.
 #[derive(Debug)]
 pub struct ListenerHandle {
     address: SocketAddr,
@@ -94,24 +95,24 @@ pub struct ListenerHandle {
     _accepting: AbortOnDropHandle<()>,
 }
 
-/// How often what happened at a listener.
+/// The outcomes of a listener's connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ListenerCounters {
-    /// Connections passed on through a door.
+    /// Connections handed to an acceptor.
     pub accepted: u64,
     /// Handshakes that failed.
     pub handshakes_failed: u64,
     /// Handshakes that took too long.
     pub handshakes_timed_out: u64,
-    /// Handshakes that gave way to newer ones.
+    /// Handshakes evicted by newer ones.
     pub handshakes_displaced: u64,
     /// Connections of a private protocol without a client certificate.
     pub without_certificate: u64,
     /// Connections of a protocol that this listener does not serve.
     pub not_served: u64,
-    /// Connections beyond the bound of their door.
+    /// Connections beyond the bound of their acceptor.
     pub overloaded: u64,
-    /// Connections whose place went to another.
+    /// Connections evicted by others.
     pub connections_displaced: u64,
 }
 
@@ -153,15 +154,15 @@ impl ListenerHandle {
         self.address
     }
 
-    /// Uses this configuration for handshakes that begin from now on: authorities change with the channels. Does nothing
-    /// for a listener without TLS.
+    /// Uses this configuration for handshakes that begin from now on: trusted authorities can change. Does nothing for
+    /// a listener without TLS.
     pub fn replace_tls(&self, config: Arc<rustls::ServerConfig>) {
         if self.shared.tls.load().is_some() {
             self.shared.tls.store(Some(config));
         }
     }
 
-    /// How often what happened so far.
+    /// The outcomes so far.
     #[must_use]
     pub fn counters(&self) -> ListenerCounters {
         self.shared.tally.counters()
@@ -216,7 +217,7 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// A connection that died in the queue concerns nobody. Without file descriptors the only cure is time.
+/// A connection that was aborted in the backlog is harmless. Only waiting helps when file descriptors run out.
 async fn on_accept_error(error: &io::Error, pace: &LogPace) {
     if error.kind() == io::ErrorKind::ConnectionAborted {
         return;

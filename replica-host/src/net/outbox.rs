@@ -1,8 +1,8 @@
-//! What waits to be written to one connection: encoded frames, bounded in bytes and in number.
+//! The queue of encoded frames for one connection, bounded in bytes and in number.
 //!
-//! Whoever fills it never waits, so a connection that does not move stops nobody else. What happens at the bound is the
-//! filler's choice: be refused ([`Outbox::push`]) or make the oldest frames give way ([`Outbox::push_over_oldest`]).
-//! Frames stay across reconnects unless [`Outbox::clear`] is called.
+//! Producers never wait, so a stalled connection blocks nothing else. At the bound a producer is either refused
+//! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_over_oldest`]). Frames stay across reconnects unless
+//! [`Outbox::clear`] is called.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::net::framing::{COALESCE_BYTES, FrameWriter};
 
-/// A bounded queue of frames with many fillers and one writer.
+/// A bounded queue of frames with many producers and one writer.
 #[derive(Debug)]
 pub struct Outbox {
     queue: Mutex<Queue>,
@@ -59,7 +59,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Takes a frame; the oldest ones give way if there is no room. Says how many did.
+    /// Queues a frame, evicting the oldest if there is no room. Returns how many were evicted.
     pub fn push_over_oldest(&self, frame: Bytes) -> usize {
         let mut queue = self.lock();
         if queue.is_closed {

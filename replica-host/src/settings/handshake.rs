@@ -1,7 +1,8 @@
-//! On what terms somebody takes part in a group: told in the first frame of every link and session, so that a node which
-//! knows the same members under other settings can say what is different.
+//! The parameters in the first frame of every link and session.
 //!
-//! Plain settings are told by saying nothing: the frames are then those of the versions that knew no settings.
+//! They let a node that knows the same members under other settings report the difference.
+//!
+//! Plain settings are encoded as nothing, so those frames equal the frames of versions without settings.
 
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -18,7 +19,7 @@ pub struct HandshakeParameters {
 }
 
 impl HandshakeParameters {
-    /// The terms of a group with plain settings.
+    /// The parameters of a group with plain settings.
     #[must_use]
     pub const fn plain(group: GroupId) -> Self {
         Self { members: group, settings: GroupSettings::plain() }
@@ -46,8 +47,8 @@ impl HandshakeParameters {
         if parameters.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(parameters) }
     }
 
-    /// How these, of whoever was dialled, differ from those of who dialled and means the same members; nothing if they mean
-    /// others, or are the same. Both sides log it. `dialler` says what that one is.
+    /// How our parameters differ from those of a dialler that means the same members; `None` if it means others, or
+    /// they are equal. Both sides log it. `dialler` names the kind of dialler.
     #[must_use]
     pub fn difference(&self, dialled_by: &Self, dialler: &str) -> Option<String> {
         if self.members != dialled_by.members {

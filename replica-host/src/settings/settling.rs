@@ -1,10 +1,10 @@
-//! What a group of certain consenters goes by, where its members are set up alike.
+//! Derives the settings in force for a given set of members.
 
 use std::collections::BTreeSet;
 
 use super::{FaultModel, GroupSettings};
 
-/// Why the weights of some settings are not those of a set of consenters.
+/// Why the weights of some settings do not fit a set of members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
     /// The set has another size.
@@ -18,12 +18,12 @@ pub enum Misfit {
         heavy: usize,
         /// The faults that the weights are made for.
         faults: usize,
-        /// How many consenters that makes.
+        /// How many members that makes.
         expected: usize,
         /// How many there are.
         actual: usize,
     },
-    /// Somebody heavy is none of them.
+    /// A heavy id is not a member.
     #[error("heavy names consenter {0}, which is none of them")]
     NoMember(u32),
 }
@@ -31,15 +31,16 @@ pub enum Misfit {
 /// What a group goes by.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// The settings in force, in the one form that they have for these consenters.
+    /// The settings in force, in the one form that they have for these members.
     pub in_force: GroupSettings,
     /// Why the weights that were written are not in force, if they are not.
     pub misfit: Option<Misfit>,
 }
 
 impl GroupSettings {
-    /// What a group of the consenters with these ids, in ascending order, goes by: weights that do not fit them fall away, and
-    /// so do leaders that are none of them. A function of the settings and the ids alone, so all members come to the same.
+    /// The settings in force for the members with these ids, in ascending order. Weights that do not fit them are
+    /// dropped, and so are leaders that are not members. The result depends only on the settings and the ids, so all
+    /// members agree.
     #[must_use]
     pub fn settle(&self, ids: &[u32]) -> Settled {
         let misfit = self.misfit(ids);
@@ -69,8 +70,8 @@ impl GroupSettings {
     }
 }
 
-/// Of the named leaders those that are members, without the last ones whose turn it would be anyway: one order of leaders has
-/// one form.
+/// Of the named leaders those that are members, without the last ones whose turn it would be anyway: one order of
+/// leaders has one form.
 fn shortest_prefix(leaders: &[u32], ids: &[u32]) -> Vec<u32> {
     let mut named: Vec<u32> = leaders.iter().copied().filter(|id| ids.contains(id)).collect();
     while let Some(last) = named.last() {

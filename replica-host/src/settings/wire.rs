@@ -1,4 +1,4 @@
-//! Settings in bytes, as they stand in the ids of groups and in handshakes.
+//! The encoding of settings, for group ids and handshakes.
 
 use mod_smart::codec::{CodecError, Reader, Writer};
 
@@ -19,7 +19,7 @@ impl GroupSettings {
         writer.u8(u8::from(self.tentative));
     }
 
-    /// Reads what another side says of itself. Whether it makes sense is its own affair.
+    /// Decodes another node's settings, without validating them.
     ///
     /// # Errors
     /// The bytes are no settings of this version.
@@ -54,5 +54,5 @@ fn encode_ids<'a>(writer: &mut Writer, ids: impl ExactSizeIterator<Item = &'a u3
 /// The version of the encoding.
 const VERSION: u8 = 1;
 
-/// Bytes of an encoded consenter id.
+/// Bytes of an encoded member id.
 const ID_BYTES: usize = 4;

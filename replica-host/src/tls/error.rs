@@ -11,9 +11,9 @@ pub enum TlsError {
     /// A file that cannot be read.
     #[error("{}: {source}", path.display())]
     Unreadable {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why not.
+        /// The system's error.
         source: io::Error,
     },
     /// A file or text that is not what it should be.
@@ -42,7 +42,7 @@ pub enum TlsError {
     /// No answer in time.
     #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     TimedOut,
-    /// The other side broke the rules of TLS, or is not who it should be.
+    /// The other side violated TLS, or failed authentication.
     #[error(transparent)]
     Protocol(#[from] rustls::Error),
 }

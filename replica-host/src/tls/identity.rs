@@ -1,4 +1,4 @@
-//! Our own certificate and its private key, and certificates of authorities, as they lie in PEM files.
+//! Loads certificates and private keys from PEM.
 //!
 //! An error names the file and what is wrong with it: these are the mistakes an operator makes.
 

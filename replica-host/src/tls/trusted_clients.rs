@@ -1,10 +1,10 @@
-//! Whose certificates a listener takes that requires them (contract §1.2).
+//! Verifies client certificates for a listener that requires them.
 //!
-//! Those that chain to an authority the operator names, or to a TLS root or intermediate certificate of any organization
-//! of any channel; and the consenters, who are known by their keys. Nobody tells this of new configurations: whoever
-//! shakes hands looks whether the channels have changed since the last time, so an organization that was added is let in
-//! with the next handshake and one that was removed is not. Connections that stand are left alone; what they may read
-//! and write is the channels' policies' business.
+//! It accepts chains to an authority that the operator or the [`TrustSource`] names, and the source's pinned keys. In
+//! Fabric, for example, these are the TLS roots and intermediates of every organization of every channel, and the
+//! consenters' keys (docs/fabric-contract.md#transport). Each handshake checks whether the source has changed, so an
+//! added or removed authority takes effect with the next one. Open connections are not affected; the application
+//! decides what they may do.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,20 +24,20 @@ use crate::tls::{Spki, TlsError, presented, provider};
 pub struct TrustedClients {
     current: ArcSwap<Trusted>,
     source: Option<Source>,
-    /// A certificate that was good so long ago is good.
+    /// A certificate that was valid this long ago is accepted.
     time_shift: Duration,
 }
 
-/// Configurations that change while the listener runs, and name whom it trusts.
+/// Configurations that change while the listener runs, and name what it trusts.
 pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
     /// Changes whenever [`Self::trust`] may. Called at every handshake.
     fn revision(&self) -> u64;
 
-    /// Whom the configurations name now.
+    /// What the configurations name now.
     fn trust(&self) -> Trust;
 }
 
-/// Whom a [`TrustSource`] names.
+/// What a [`TrustSource`] names.
 #[derive(Debug, Default)]
 pub struct Trust {
     /// Certificate authorities in DER, each after the name of its origin for the log.
@@ -46,7 +46,7 @@ pub struct Trust {
     pub pins: BTreeSet<Spki>,
 }
 
-/// What is trusted, as it follows from one state of the channels.
+/// What is trusted at one revision of the source.
 #[derive(Debug)]
 struct Trusted {
     revision: u64,
@@ -59,7 +59,7 @@ struct Source {
     configurations: Box<dyn TrustSource>,
     /// Those that the operator names.
     authorities: Vec<CertificateDer<'static>>,
-    /// Held by whoever works out what is trusted now.
+    /// Held while the trusted set is rebuilt.
     change: Mutex<()>,
 }
 
@@ -73,11 +73,10 @@ impl TrustedClients {
         Ok(Self { current: ArcSwap::from_pointee(trusted), source: None, time_shift: Duration::ZERO })
     }
 
-    /// Trusts certificates that chain to one of `authorities`, and at any time whom the configurations of these channels
-    /// then name.
+    /// Trusts certificates that chain to one of `authorities`, and whatever `source` names at the time.
     ///
     /// # Errors
-    /// An authority of the operator that does not parse. One of a channel that does not is left out, and logged.
+    /// An authority of the operator does not parse. One of the source that does not parse is logged and skipped.
     pub fn following(source: impl TrustSource, authorities: Vec<CertificateDer<'static>>) -> Result<Self, TlsError> {
         roots(&authorities)?;
         let source = Source { configurations: Box::new(source), authorities, change: Mutex::new(()) };
@@ -85,15 +84,15 @@ impl TrustedClients {
         Ok(Self { current: ArcSwap::from_pointee(trusted), source: Some(source), time_shift: Duration::ZERO })
     }
 
-    /// Takes certificates too that were good so long ago: Fabric's `TLSHandshakeTimeShift`, by which clients whose certificates
-    /// have ended can still come to have them replaced. What is good now stays so.
+    /// Also accepts certificates that were valid this long ago, so that clients with expired ones can still connect to
+    /// have them replaced (as with Fabric's `TLSHandshakeTimeShift`). Certificates that are valid now stay accepted.
     #[must_use]
     pub const fn looking_back(mut self, time_shift: Duration) -> Self {
         self.time_shift = time_shift;
         self
     }
 
-    /// Judges a certificate that was presented with these intermediate ones.
+    /// Verifies a certificate that was presented with these intermediates.
     pub(crate) fn verify(
         &self,
         end_entity: &CertificateDer<'_>,

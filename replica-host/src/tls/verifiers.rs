@@ -98,7 +98,7 @@ impl ServerCertVerifier for PinnedServer {
     handshake_signatures!();
 }
 
-/// The server is not the one that the channel configuration names.
+/// The server's key is not the pinned one.
 #[derive(Debug, thiserror::Error)]
 #[error("the server's key {presented} is not {pinned}, which the channel configuration names")]
 struct PinMismatch {

@@ -1,7 +1,8 @@
-//! What one client may have under way in a pool: the owner of a certificate, however many frontends and sessions it has.
+//! The share of a pool that one client may use. A client is the owner of a certificate, with all its frontends and
+//! sessions.
 //!
-//! A client that sends more than is checked waits by itself: what it may have under way is bounded in bytes, and so is what all clients
-//! may have. Large frames wait for their turn before their bytes are read.
+//! A client that sends faster than it is verified delays only itself: its pending work is bounded in bytes, and so is
+//! that of all clients together. Large frames wait for a permit before their bytes are read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,11 +27,11 @@ pub(super) struct Clients {
     room: Arc<Semaphore>,
     /// Large jobs that may be worked on at a time: fewer than there are threads.
     large: Arc<Semaphore>,
-    /// Large frames of all that are no members.
+    /// Permits for large frames, shared by all non-members.
     large_frames: Arc<Semaphore>,
 }
 
-/// What is one client's.
+/// One client's share.
 #[derive(Debug)]
 struct Share {
     room: Arc<Semaphore>,
@@ -103,7 +104,8 @@ impl ClientWork {
         Self { pool, owner, share, common_frames }
     }
 
-    /// Of a member of the group. There are few, so its large frames wait for nobody else's.
+    /// Marks the client as a member of the group. Members are few, so their large frames do not wait for those of
+    /// others.
     #[must_use]
     pub fn of_member(self) -> Self {
         Self { common_frames: None, ..self }
@@ -115,17 +117,18 @@ impl ClientWork {
         let wait_for = async |room: &Arc<Semaphore>, bytes_max: usize| {
             Arc::clone(room).acquire_many_owned(charge.min(bytes_max) as u32).await.ok()
         };
-        // First its own: who waits for itself takes nothing from others.
+        // Its own bound first, so that a client at its bound holds nothing of the shared one.
         let of_client = wait_for(&self.share.room, CLIENT_BYTES_MAX).await?;
         let of_all = wait_for(&self.pool.clients.room, CLIENTS_BYTES_MAX).await?;
         let (pool, owner) = (self.pool.clone(), self.owner.clone());
         Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all })
     }
 
-    /// The next frame of a session. A client has few large ones in memory that wait for room, whatever number of sessions it has.
+    /// The next frame of a session. A client has few large ones in memory that wait for room, whatever number of
+    /// sessions it has.
     ///
     /// # Errors
-    /// See [`FrameReader::read_frame`]; and a large frame that stands still.
+    /// See [`FrameReader::read_frame`]; and a large frame that stalls.
     pub async fn read_frame<R: AsyncRead + Unpin>(&self, reader: &mut FrameReader<R>) -> Result<ReadFrame, FrameError> {
         reader.allow(SMALL_BYTES_MAX);
         match reader.read_frame().await {
@@ -141,7 +144,7 @@ impl ClientWork {
         Ok((read_while_it_goes_on(reader, STALLED_MAX).await?, Some(turn)))
     }
 
-    /// Begins a session of a frontend. An earlier one ends: its connection was lost without our notice.
+    /// Begins a session of a frontend. An earlier one ends: its connection was lost unnoticed.
     #[must_use]
     pub fn sit(&self, group: GroupId, frontend: FrontendId) -> Seat {
         let taken = Arc::new(CancellationToken::new());
@@ -181,7 +184,7 @@ impl Drop for Seat {
     }
 }
 
-/// Reads a frame unless it stands still: a connection that was lost without our notice must not keep a turn for ever.
+/// Reads a frame unless it stalls, so that a connection that was lost unnoticed does not keep a permit for ever.
 pub(super) async fn read_while_it_goes_on<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     stall_timeout: Duration,
@@ -201,22 +204,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Bytes that one client may have under way; a larger job is taken alone. A correct frontend has sixteen requests of 1 MiB on their way.
+/// Bytes that one client may have under way; a larger job is taken alone. A correct frontend has sixteen requests of 1
+/// MiB on their way.
 pub const CLIENT_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes that all clients may have under way: two of the largest frames, and room for others beside them.
 pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
 
-/// A frame of more bytes is a single large envelope, if its sender is correct: bundles end at 1 MiB.
+/// A larger frame from a correct sender holds a single large item, because request batches end at 1 MiB.
 pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
 /// Large frames that a client may have in memory, unfinished or without room.
 pub const LARGE_FRAMES_MAX: usize = 2;
 
-/// The same for all clients that are no members: an organisation can issue as many certificates as it likes.
+/// The same for all non-members together, because an authority can issue any number of certificates.
 pub(super) const COMMON_LARGE_FRAMES_MAX: usize = 8;
 
-/// A large frame goes on if so many bytes of it arrive.
+/// A large frame is making progress if this many bytes of it arrive.
 const FRAME_STEP_BYTES: usize = 256 << 10;
 
 /// What the smallest job counts for, so that the number of jobs is bounded as well.

@@ -1,8 +1,8 @@
-//! Threads for work that costs processor time: microseconds to milliseconds a job, which the threads that serve sockets must
-//! not spend.
+//! Threads for work that costs processor time: microseconds to milliseconds a job, which the threads that serve sockets
+//! must not spend.
 //!
-//! A thread without work sleeps at once and wakes nobody. General pools look for work in turns before they sleep; with jobs of fifty
-//! microseconds that came one at a time, that was a tenth of a node's processor time (DECISIONS.md).
+//! A thread without work sleeps at once and wakes no other. General pools spin for work before they sleep; with jobs of
+//! fifty microseconds that came one at a time, that was a tenth of a node's processor time (DECISIONS.md).
 //!
 //! The queue is as long as its users let it become: each of them counts jobs or bytes before it hands a job over.
 
@@ -59,14 +59,16 @@ impl WorkThreads {
         self.count
     }
 
-    /// For how long, all in all, the eldest job has waited longer than one does where the processors keep up. Grows while it is so.
+    /// The total time for which the oldest job has waited longer than it would if the processors kept up. Grows while
+    /// that is so.
     #[must_use]
     pub fn time_in_arrears(&self) -> Duration {
         let queue = self.shared.lock();
         queue.arrears.total(queue.jobs.front().map(|(since, _)| *since), Instant::now())
     }
 
-    /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line in the log.
+    /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line
+    /// in the log.
     pub fn spawn(&self, job: impl FnOnce() + Send + 'static) {
         let mut queue = self.shared.lock();
         queue.jobs.push_back((Instant::now(), Box::new(job)));
@@ -88,7 +90,7 @@ impl Drop for WorkThreads {
 impl Shared {
     fn work(&self) {
         while let Some(job) = self.next() {
-            // What a job leaves half done is its own: whoever waits for its result learns that none comes.
+            // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
                 tracing::error!(pool = self.name, "a job panicked");
             }

@@ -1,17 +1,17 @@
-//! Whose work is done next: whoever was served least since it has work.
+//! Fair queueing of clients' jobs: the client that was served least goes next.
 //!
-//! Each client has a line of its own. The costs of what was done for it move it back, so a client with much or large work waits for itself
-//! and not others for it, and whoever comes with one job waits for about one job of each other client.
+//! Each client has its own queue. The cost of its finished jobs moves it back, so a client with much or large work
+//! delays only itself, and a client with one job waits for about one job of each other client.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The lines of clients `K`, with work `J`.
+/// The queues of clients `K`, with jobs `J`.
 #[derive(Debug)]
 pub(super) struct Turns<K, J> {
     lines: BTreeMap<K, VecDeque<(u64, J)>>,
-    /// The clients in line, by what was done for them.
+    /// The waiting clients, by the cost served so far.
     order: BTreeSet<(u64, K)>,
-    /// What was done for the client that was served last: there newcomers begin.
+    /// The cost served to the last client. New clients begin there.
     now: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The journal on a disk that forgets, fails and lies.
+//! Tests of the journal on a disk that loses, fails or corrupts writes.
 
 mod damage;
 mod faults;

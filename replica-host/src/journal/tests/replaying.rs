@@ -1,4 +1,4 @@
-//! What a replica is shown that starts from a checkpoint.
+//! Tests of what is replayed into a replica that starts from a checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ fn a_replay_does_not_show_what_is_appended_after_it_began() {
 
 /// Random histories with bodies journalled twice, decided twice and never, and memory bounds so small that positions
 /// are forgotten. Whatever the checkpoint, the replica is shown enough to go on, in order, and no settled body that
-/// stands before everything it needs.
+/// precedes everything it needs.
 #[test]
 fn any_checkpoint_of_any_history_is_shown_what_it_needs() {
     for seed in 0..200 {

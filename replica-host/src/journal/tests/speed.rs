@@ -1,4 +1,4 @@
-//! Figures, not judgements: how fast a journal is written and read on the disk under the temporary directory.
+//! Measures, without assertions on speed, the journal's throughput on the disk of the temporary directory.
 
 use std::sync::Arc;
 use std::time::Instant;

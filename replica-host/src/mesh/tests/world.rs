@@ -23,7 +23,7 @@ use crate::tls::{self, ALPN_MESH, ClientAuth, ServerTrust, Spki};
 
 pub(crate) const GROUP: GroupId = GroupId([7; 32]);
 
-/// Everything the channel configuration would say, and the private keys.
+/// Everything that the group's configuration would say, and the private keys.
 pub(crate) struct World {
     pub(crate) members: Vec<Member>,
     pub(crate) limits: MeshLimits,
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// What the channel configurations say from now on about a member: that it has this key and address.
+    /// Makes the configurations name this key and address for a member.
     pub(crate) fn tell(&self, member: u16, key: Spki, address: String) {
         let contact = Contact { address, server_key: key.clone(), client_key: key };
         let mut contacts = self.contacts.lock().unwrap();
@@ -237,7 +237,7 @@ impl Node {
         timeout(Duration::from_secs(20), self.events.recv()).await.expect("an event in time").unwrap()
     }
 
-    /// Takes events until the links to these replicas stand.
+    /// Takes events until the links to these replicas are up.
     pub(crate) async fn connected(&mut self, replicas: impl IntoIterator<Item = u16>) {
         let mut missing: Vec<_> = replicas.into_iter().map(ReplicaId).collect();
         while !missing.is_empty() {
@@ -333,7 +333,7 @@ pub(crate) struct FakeListener {
 }
 
 impl FakeListener {
-    /// Takes the next link: hears the Hello and answers it.
+    /// Accepts the next link: reads the Hello and answers it.
     pub(crate) async fn accept(&self) -> Fake {
         let (stream, _) = self.tcp.accept().await.unwrap();
         let stream = tls::accept(stream, Arc::clone(&self.tls)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Doors: where accepted connections of one protocol wait to be taken, with the bound on how many may be open.
+//! The bounded queue in which the accepted connections of one protocol wait to be served.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use super::Socket;
 use super::places::{Entrance, Owner, Peer, PlaceLimits, Places, Priority};
 use crate::tls::Spki;
 
-/// A connection that came through a door.
+/// A connection that an acceptor has admitted.
 #[derive(Debug)]
 pub struct Accepted {
-    /// The bytes.
+    /// Its byte stream.
     pub socket: Socket,
-    /// Who is at the other end, as far as IP knows.
+    /// The peer's address.
     pub peer: SocketAddr,
     /// The chain the peer showed, its own certificate first; empty if it showed none. It holds the key of the first;
     /// nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// What the door took the peer for when it gave it a place.
+    /// The priority with which the peer was admitted.
     pub standing: Priority,
 }
 
-/// Says what the owner of a certificate is to this node.
+/// Classifies the owner of a certificate.
 pub type Judge = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
 
-/// Passes on connections of one protocol. Several listeners may share a door; clones are the same door.
+/// Admits the connections of one protocol. Several listeners may share it; clones are the same acceptor.
 #[derive(Clone)]
 pub struct Acceptor {
     sender: mpsc::Sender<Accepted>,
@@ -35,10 +35,10 @@ pub struct Acceptor {
     classify: Option<Arc<Judge>>,
 }
 
-/// The doors behind one listener. A protocol without a door is not served.
+/// The acceptors of one listener. A protocol without one is not served.
 #[derive(Clone, Debug, Default)]
 pub struct Acceptors {
-    /// gRPC: `AtomicBroadcast` and health.
+    /// The application's gRPC services.
     pub grpc: Option<Acceptor>,
     /// Links of other replicas.
     pub mesh: Option<Acceptor>,
@@ -46,15 +46,15 @@ pub struct Acceptors {
     pub frontend: Option<Acceptor>,
 }
 
-/// Makes a door that lets so many connections be open at once, and the end where they come out. So many may also wait to
-/// be taken, so whoever takes them is never what limits the listener. Connections are counted by address.
+/// An acceptor for this many open connections, counted by address, and its receiving end. The queue is as long, so the
+/// consumer never limits the listener.
 #[must_use]
 pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(PlaceLimits::of(connections_max), None)
 }
 
-/// Makes a door that asks `classify` about the certificate of each visitor before it gives it a place. Connections of those it knows are
-/// counted by key.
+/// An acceptor that classifies each peer's certificate before it grants a place. Connections of known peers are counted
+/// by key.
 #[must_use]
 pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(limits, Some(classify))
@@ -66,7 +66,7 @@ fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor
 }
 
 impl Acceptor {
-    /// A place among the open connections, and what the visitor is.
+    /// A place among the open connections, and the peer's priority.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
         let (priority, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
@@ -80,8 +80,8 @@ impl Acceptor {
         (self.places.enter(Peer { priority, owner }), priority)
     }
 
-    /// Passes a connection on. It holds a place and there are as many slots as places, so only a taker that has gone away, or has taken
-    /// nothing for long, makes this fail.
+    /// Hands a connection on. It holds a place and the queue has a slot for each place, so this fails only if the
+    /// consumer is gone or has stalled.
     pub(super) fn pass(&self, accepted: Accepted) -> bool {
         self.sender.try_send(accepted).is_ok()
     }
@@ -93,7 +93,7 @@ impl std::fmt::Debug for Acceptor {
     }
 }
 
-/// Most gRPC connections at once: applications and peers.
+/// Most gRPC connections at once.
 pub const GRPC_CONNECTIONS_MAX: usize = 8192;
 
 /// Most mesh connections at once: a link per peer and group, and those that are being replaced.
@@ -102,13 +102,13 @@ pub const MESH_CONNECTIONS_MAX: usize = 1024;
 /// Most frontend connections at once.
 pub const FRONTEND_CONNECTIONS_MAX: usize = 1024;
 
-/// Bounds of the door for frontends and readers of blocks.
+/// The bounds of the acceptor for frontends, and for members that fetch application data.
 pub const FRONTEND_PLACES: PlaceLimits = PlaceLimits {
-    // They hear why they are refused, and leave.
+    // Strangers are told why they are refused, and leave.
     strangers_max: 64,
     // A frontend has one session for each group; several may share a certificate.
     per_client_max: 128,
-    // A member reads blocks as well, over a few connections for each group.
+    // A member also fetches application data, over a few connections for each group.
     per_member_max: FRONTEND_CONNECTIONS_MAX / 4,
     ..PlaceLimits::of(FRONTEND_CONNECTIONS_MAX)
 };

@@ -35,8 +35,8 @@ impl Handshakes {
         Self { shared, tasks: JoinSet::new(), running: VecDeque::new() }
     }
 
-    /// Waits until one more may begin. When one has had its fair time, it is given up for it: of those, the oldest from the address that
-    /// has most.
+    /// Waits until one more handshake may begin. Of those that have had their fair time, it evicts the oldest from the
+    /// address that has the most.
     pub(super) async fn wait_for_room(&mut self) {
         loop {
             while self.tasks.try_join_next().is_some() {}
@@ -118,7 +118,7 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
     pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing: priority }, shared);
 }
 
-/// A place behind the door, and what the door takes the visitor for.
+/// A place at the acceptor, and the peer's priority.
 fn enter(
     acceptor: &Acceptor,
     peer: SocketAddr,

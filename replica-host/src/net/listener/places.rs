@@ -1,9 +1,9 @@
-//! Who has a place among the open connections of a door, and who gives one up.
+//! Admission control: which connections of an acceptor stay open when there are too many.
 //!
-//! A place is given once it is known who asks. Members of a group come before frontends that are let in, and these before strangers, who
-//! have a few places in which they are told why they are refused. When there is none, somebody of the lowest standing leaves: whoever has
-//! most connections gives one up, that on which nothing has come for longest. So nobody can keep others out by coming first or by coming
-//! often, and whoever comes again is not kept out by the connection he has lost.
+//! A place is granted once the peer is identified. Members rank above admitted frontends, and these above strangers,
+//! which have a few places in which to be told why they are refused. When no place is free, the peer of the lowest
+//! priority with the most connections loses its longest idle one. So no peer can lock others out by connecting first or
+//! often, and a peer that reconnects is not locked out by its own dead connection.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,18 +16,18 @@ use futures::task::AtomicWaker;
 
 use crate::tls::Spki;
 
-/// What a peer is to this node, by the key that it has proved to own.
+/// The rank of a peer, by the key that it has proved to own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    /// Nobody it knows.
+    /// An unknown peer.
     Stranger,
-    /// Somebody who is served here.
+    /// A peer that is served here.
     Client,
-    /// A member of a group, or a consenter of a channel.
+    /// A member of a group, or a node that the application ranks with them.
     Member,
 }
 
-/// A peer, as far as its connections are counted together.
+/// A peer, as the unit by which connections are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Peer {
     pub(super) priority: Priority,
@@ -43,7 +43,7 @@ pub(super) enum Owner {
     Address(IpAddr),
 }
 
-/// Bounds of a door.
+/// The bounds of an acceptor.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceLimits {
     /// Connections that may be open.
@@ -54,12 +54,12 @@ pub struct PlaceLimits {
     pub per_client_max: usize,
     /// Those of one member among them.
     pub per_member_max: usize,
-    /// Where nobody has more connections than the newcomer, one is given up only if nothing has come on it for so long.
+    /// If no peer has more connections than the newcomer, only one that has been idle this long is evicted.
     pub idle_after: Duration,
 }
 
 impl PlaceLimits {
-    /// So many connections, of whomever they are.
+    /// A bound on the total only.
     pub(super) const fn of(connections_max: usize) -> Self {
         Self {
             connections_max,
@@ -71,7 +71,7 @@ impl PlaceLimits {
     }
 }
 
-/// The places of a door.
+/// The places of an acceptor.
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
@@ -89,7 +89,7 @@ pub(super) struct Place {
 /// Whether a connection is alive, and whether it may stay.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
-    /// When something came last, in milliseconds since the first connection of this process.
+    /// When it last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
     is_dismissed: AtomicBool,
     /// Reading and writing may be done by two tasks.
@@ -150,7 +150,7 @@ impl Places {
             return Leaver::Nobody;
         }
         let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };
-        // Members may lie, too: beyond the places that they need they are clients like others.
+        // Members can be malicious too: beyond the places that they need, they rank as clients.
         if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
             && busiest.priority == Priority::Member
@@ -166,7 +166,7 @@ impl Places {
         else {
             return Leaver::NobodyCan;
         };
-        // One more or less must not be a reason to take places from each other for ever.
+        // A difference of one must not make peers evict each other for ever.
         if lowest < peer.priority || most >= own + 2 {
             return Leaver::Of(busiest.clone());
         }
@@ -186,7 +186,7 @@ impl Places {
     }
 }
 
-/// Who has to give up a place.
+/// The peer that has to give up a place.
 enum Leaver {
     Nobody,
     Of(Peer),
@@ -226,7 +226,7 @@ impl Owner {
 }
 
 impl Presence {
-    /// Something has come.
+    /// Notes that something was received.
     pub(super) fn touch(&self) {
         self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
@@ -263,7 +263,7 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Places of one peer for which its standing counts: a session and some readers for each of several groups.
+/// Places of one peer for which its priority counts: a session and some readers for each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
 /// Twice as long as a frontend is ever silent.

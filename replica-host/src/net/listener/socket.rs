@@ -10,8 +10,8 @@ use tokio_rustls::server::TlsStream;
 
 use super::places::{Half, Place};
 
-/// An accepted connection. It has a place among those of its door until it is dropped, or until the place goes to another: then it fails
-/// like a connection that broke.
+/// An accepted connection. It has a place among those of its acceptor until it is dropped, or until the place goes to
+/// another: then it fails like a connection that broke.
 #[derive(Debug)]
 pub struct Socket {
     stream: Stream,
@@ -39,7 +39,7 @@ impl Socket {
         matches!(self.stream, Stream::Tls(_))
     }
 
-    /// Whoever has lost its place learns it here, also while it waits.
+    /// Fails once the connection is evicted, and wakes a waiting task then.
     fn check(&self, half: Half, cx: &Context<'_>) -> io::Result<()> {
         if self.place.presence.is_dismissed(half, cx.waker()) {
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "its place went to another connection"));

@@ -1,4 +1,4 @@
-//! The listener over loopback: the right door for each protocol, slow and wrong handshakes, busy ports.
+//! The listener over loopback: the right acceptor for each protocol, slow and wrong handshakes, busy ports.
 
 #![allow(clippy::unwrap_used)]
 
@@ -208,7 +208,7 @@ async fn connections_of_a_door_are_bounded_and_those_of_others_not_touched() {
     assert_joined(dialled, next(&mut world.grpc).await).await;
 }
 
-/// Certificates that anybody can make, for as many frontends as there are places, and more.
+/// Self-signed certificates, for more frontends than there are places.
 #[tokio::test]
 async fn strangers_take_no_place_from_frontends_nor_from_members() {
     crate::net::descriptors::raise_limit();
@@ -272,7 +272,7 @@ async fn idle_connections_from_one_address_keep_nobody_out_who_comes_from_anothe
     let mut accepted = next(&mut grpc).await;
     let mut bytes = [0; 3];
     accepted.socket.read_exact(&mut bytes).await.unwrap();
-    // The oldest of them has lost its place, and whoever serves it learns it at once.
+    // The oldest of them is evicted, and its server notices at once.
     let (_, served) = &mut idle[0];
     assert_eq!(served.socket.read(&mut bytes).await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
     assert!(timeout(Duration::from_millis(50), idle[1].1.socket.read(&mut bytes)).await.is_err(), "the others stay");
