@@ -44,8 +44,8 @@ pub struct Resolved {
     pub cluster: Option<ClusterListen>,
     /// The certificate and key shown to nodes that connect to this one: those of the listener for nodes.
     pub mesh_identity: Option<CertificateFiles>,
-    /// The certificate and key shown when this node connects to another; there if and only if `mesh_identity` is, and mostly
-    /// the same.
+    /// The certificate and key shown when this node connects to another; there if and only if `mesh_identity` is, and
+    /// mostly the same.
     pub mesh_client_identity: Option<CertificateFiles>,
     /// The local MSP folder and its MSP ID.
     pub msp: LocalMspFiles,

@@ -1,4 +1,4 @@
-//! An error in one line, for people.
+//! An error as one readable line.
 
 /// The error and its causes, separated by colons. A cause that the text before it ends with already is not said twice.
 #[must_use]

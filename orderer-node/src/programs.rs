@@ -1,6 +1,7 @@
 //! What the programs run, as boxed futures.
 //!
-//! The body of an `async fn` is compiled in the crate that polls it. Without these, each program would compile much of the node a second time.
+//! The body of an `async fn` is compiled in the crate that polls it. Without these, each program would compile much of
+//! the node a second time.
 
 use std::sync::Arc;
 

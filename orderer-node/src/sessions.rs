@@ -120,7 +120,8 @@ where
     serve_among(|_| hosts.to_vec(), io, caller).await
 }
 
-/// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps no other group from ending.
+/// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
+/// no other group from ending.
 pub(crate) async fn serve_among<IO>(
     hosts: impl FnOnce(GroupId) -> Vec<Arc<SessionHost>>,
     io: IO,

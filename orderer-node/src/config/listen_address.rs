@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-/// A host and a port. Deployers give names as well as numbers (`orderer.example.com:9443`), so a name stays a name until
-/// [`ListenAddress::resolve`].
+/// A host and a port. Deployers give names as well as numbers (`orderer.example.com:9443`), so a name stays a name
+/// until [`ListenAddress::resolve`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListenAddress {
     host: String,
@@ -28,8 +28,8 @@ pub struct ResolveError {
 }
 
 impl ListenAddress {
-    /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all means all
-    /// IPv4 interfaces.
+    /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all
+    /// means all IPv4 interfaces.
     ///
     /// # Errors
     /// The host can be neither a number nor a name.

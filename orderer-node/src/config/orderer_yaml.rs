@@ -54,7 +54,7 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
     parse(&text, &path, environment)
 }
 
-/// Reads the text of a file that lies, or would lie, at `path`.
+/// Reads the text of a file that is, or would be, at `path`.
 ///
 /// # Errors
 /// As [`load`], except for the finding and reading.

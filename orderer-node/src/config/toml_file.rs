@@ -78,7 +78,7 @@ impl Config {
         Self::parse(&text, path)
     }
 
-    /// Resolves the text of a file that lies, or would lie, at `path`.
+    /// Resolves the text of a file that is, or would be, at `path`.
     ///
     /// # Errors
     /// As [`Config::load`], except for the reading.
@@ -290,7 +290,7 @@ impl WrittenCluster {
     }
 }
 
-/// Where the file lies, for relative paths and for errors.
+/// The file's path, for relative paths and for errors.
 struct Place<'a> {
     path: &'a Path,
 }

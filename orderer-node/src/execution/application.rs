@@ -151,8 +151,8 @@ impl Application {
         Ok(())
     }
 
-    /// Takes in a channel in this place in the order: blocks that were cut before are fetched, later ones are stored as they
-    /// are cut.
+    /// Takes in a channel in this place in the order: blocks that were cut before are fetched, later ones are stored as
+    /// they are cut.
     ///
     /// # Errors
     /// The group has opened it with another genesis block, or its ledger holds another history. Nothing changes then.
@@ -163,8 +163,8 @@ impl Application {
         Ok(())
     }
 
-    /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been taken
-    /// up after any block: what is missing here up to that one is fetched then.
+    /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been
+    /// taken up after any block: what is missing here up to that one is fetched then.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
         let Some(opened) = self.ordering.stretch(id).map(|it| tip_of(it.opened_at)) else { return Ok(()) };
         if opened == channel.opened_at {
@@ -196,7 +196,8 @@ impl Application {
     /// Executes a decision: the blocks it completes are on their way when this returns.
     ///
     /// # Errors
-    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is unknown here.
+    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is
+    /// unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;

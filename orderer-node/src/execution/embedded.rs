@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::sessions::{self, Caller, SessionHost};
 
-/// A frontend of one group, at work in this process.
+/// A frontend of one group, running in this process.
 #[derive(Clone)]
 pub struct EmbeddedFrontend(FrontendHandle);
 
@@ -33,8 +33,8 @@ impl std::fmt::Debug for EmbeddedFrontend {
     }
 }
 
-/// Starts the frontend of a group, without channels. It shows `identity` to the other nodes, which are where the directory
-/// says.
+/// Starts the frontend of a group, without channels. It shows `identity` to the other nodes, which are where the
+/// directory says.
 ///
 /// # Errors
 /// Its certificate cannot vouch for it.

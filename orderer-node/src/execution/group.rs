@@ -77,7 +77,7 @@ pub struct GroupSetup {
     pub faults: Faults,
 }
 
-/// A group at work.
+/// A running group.
 #[derive(Debug)]
 pub struct GroupHandle {
     /// Its replica. Channels are added and removed through its `control`.

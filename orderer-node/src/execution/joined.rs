@@ -24,8 +24,8 @@ pub struct JoinedChannel {
     pub served: Arc<Channel>,
     /// How this node signs them.
     pub style: SignatureStyle,
-    /// The block after which the group orders it at the earliest: the genesis block, or the config block that gave it to the
-    /// group. A channel that was taken over from orderers of Fabric is opened at the tip that they came to.
+    /// The block after which the group orders it at the earliest: the genesis block, or the config block that gave it
+    /// to the group. A channel that was taken over from orderers of Fabric is opened at the tip that they came to.
     pub opened_at: Tip,
     /// Does its ledger hold blocks that orderers of Fabric made for these consenters?
     pub is_taken_over: bool,
@@ -36,7 +36,8 @@ pub struct JoinedChannel {
     pub open: watch::Sender<bool>,
     /// The last block that the group has ordered of it, once the channel has moved to another one.
     pub moved: watch::Sender<Option<Tip>>,
-    /// Does the group order another chain under this name than the one that is here? Then this node takes no part in it.
+    /// Does the group order another chain under this name than the one that is here? Then this node takes no part in
+    /// it.
     pub is_refused: watch::Sender<bool>,
     /// What [`JoinedChannel::newest_config`] remembers.
     pub newest: NewestConfig,

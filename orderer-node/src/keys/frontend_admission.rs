@@ -46,7 +46,7 @@ pub enum AdmitError {
     Taken(FrontendId),
 }
 
-/// Judges credentials.
+/// Verifies credentials.
 pub(super) struct FrontendAdmission {
     group: GroupId,
     authorities: ArcSwap<Vec<Msp>>,
@@ -81,7 +81,7 @@ impl FrontendAdmission {
         self.members.as_ref().is_some_and(|members| members.is_client_key_of_any(key))
     }
 
-    /// May the owner of this certificate, who is no member, have frontends?
+    /// May the owner of this certificate, which is not a member, have frontends?
     pub(super) fn verify_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
         let certificate = Certificate::from_der(der)?;
         if !self.authorities.load().iter().any(|msp| msp.has_issued_tls(&certificate)) {

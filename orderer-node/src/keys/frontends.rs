@@ -23,8 +23,9 @@ use super::frontend_admission::AdmitError;
 /// Frontends that are remembered at a time.
 pub const FRONTENDS_MAX: usize = 1024;
 
-/// Frontends of one certificate that are remembered at a time. A frontend has a new name after every start, and others may
-/// still have to order what was acknowledged to an earlier one: this is how many starts in a row may leave requests behind.
+/// Frontends of one certificate that are remembered at a time. A frontend has a new name after every start, and others
+/// may still have to order what was acknowledged to an earlier one: this is how many starts in a row may leave requests
+/// behind.
 pub const FRONTENDS_PER_CERTIFICATE_MAX: usize = 64;
 
 #[derive(Default)]

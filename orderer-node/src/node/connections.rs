@@ -43,7 +43,8 @@ pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiv
     classifying_acceptor(FRONTEND_PLACES, Arc::new(classify))
 }
 
-/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.
+/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right
+/// one.
 pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
     // Log lines about unknown peers must not crowd out those about known ones.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));

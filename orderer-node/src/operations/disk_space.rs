@@ -1,13 +1,13 @@
 //! Handles a disk that fills up.
 //!
 //! While there is still room for a clean stop, the node refuses envelopes. When none is left it ends, waits for room,
-//! and restarts by itself. "The least" below is the minimum of free space.
+//! and restarts by itself.
 //!
-//! ```text
-//! plenty --- below the least ---> no envelopes of clients --- half of that ---> none of other frontends --- none left ---> ended, waiting
-//!    ^--- five quarters of the least ---'                                                                                      |
-//!    '---------------------------------------------------------------------------------------- the least --------------------'
-//! ```
+//! | free space | what the node does |
+//! |---|---|
+//! | below the minimum | refuses its clients' envelopes, until five quarters of the minimum are free |
+//! | below half of it | drops the requests of other frontends, too |
+//! | none | ends, and restarts once the minimum is free |
 
 use std::io;
 use std::os::unix::process::CommandExt as _;

@@ -3,8 +3,8 @@
 //! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
 //! (PROTOCOL.md#quorums-quorumrs).
 //!
-//! `POST /hand-over/ID` names a consenter. It answers 200 when every group at work here of which that is a member was
-//! asked, and 409 with the reason when one was not: only the node that leads can ask.
+//! `POST /hand-over/ID` names a consenter. It answers 200 when every running group with that member was asked, and 409
+//! with the reason when one was not: only the node that leads can ask.
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -21,7 +21,7 @@ use crate::operations::status::OrderingReport;
 /// Why no hand-over was requested.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No group at work here has such a member.
+    /// No running group has such a member.
     #[error("no ordering group at work on this node has a consenter {0}")]
     NoMember(u32),
     /// Only the leader gives the lead away.
@@ -55,7 +55,7 @@ async fn on_hand_over(
     }
 }
 
-/// Asks each group at work that has this member; says so in a line for each.
+/// Asks each running group that has this member; says so in a line for each.
 async fn hand_over(registrar: &Registrar, channels: &Channels, to: u32) -> Result<Vec<String>, Refusal> {
     let mut asked = Vec::new();
     for hosted in registrar.hosting().list().iter().filter(|hosted| !hosted.is_resting()) {

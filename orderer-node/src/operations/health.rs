@@ -155,8 +155,8 @@ fn channel_reasons(snapshot: &Snapshot, name: &str) -> Vec<String> {
     reasons
 }
 
-/// Requests that wait longer than this, while nothing else is ordered either, make a group unready. Several changes of leader
-/// fit into it.
+/// Requests that wait longer than this, while nothing else is ordered either, make a group unready. Several changes of
+/// leader fit into it.
 const STANDSTILL_MS: u64 = 15_000;
 
 const GROUP_DIGITS: usize = 8;

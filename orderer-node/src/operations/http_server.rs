@@ -78,7 +78,7 @@ pub struct HttpServer {
     tls: Option<Arc<rustls::ServerConfig>>,
 }
 
-/// A server at work. Dropping it does not end it; cancelling the token it was started with does.
+/// A running server. Dropping it does not end it; cancelling the token it was started with does.
 #[derive(Debug)]
 pub struct HttpHandle {
     address: SocketAddr,
@@ -86,7 +86,8 @@ pub struct HttpHandle {
 }
 
 impl HttpServer {
-    /// Takes the address, `host:port`. The host may be a name; without one, as in `:9443`, it is every address of the machine.
+    /// Takes the address, `host:port`. The host may be a name; without one, as in `:9443`, it is every address of the
+    /// machine.
     ///
     /// # Errors
     /// [`HttpServerError`].

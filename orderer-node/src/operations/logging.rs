@@ -1,16 +1,17 @@
 //! The log of the `orderer` program, told what to do as Fabric's is: `FABRIC_LOGGING_SPEC` says which lines, and
 //! `FABRIC_LOGGING_FORMAT` how they look. Lines go to standard error.
 //!
-//! * A specification is `[logger[,logger...]=]level[:...]`; see [`Spec`]. It can be read and replaced while the node runs.
-//! * A format is `json`, `logfmt`, or text with verbs (`%{time}`, `%{level:.4s}`, ...); see [`Format`]. Without one, lines
-//!   have Fabric's usual shape:
+//! * A specification is `[logger[,logger...]=]level[:...]`; see [`Spec`]. It can be read and replaced while the node
+//!   runs.
+//! * A format is `json`, `logfmt`, or text with verbs (`%{time}`, `%{level:.4s}`, ...); see [`Format`]. Without one,
+//!   lines have Fabric's usual shape:
 //!
 //! ```text
 //! 2026-11-22 00:00:00.000 UTC 0001 INFO [orderer.common.server] node -> Beginning to serve requests
 //! ```
 //!
-//! Loggers have Fabric's names where there is one of the same meaning, so that a specification made for Fabric quiets or
-//! opens what it should; [`names`] has the table. Times are UTC. Colours appear on terminals only.
+//! Loggers have Fabric's names where there is one of the same meaning, so that a specification made for Fabric quiets
+//! or opens what it should; [`names`] has the table. Times are UTC. Colours appear on terminals only.
 
 mod counts;
 mod fields;
@@ -118,7 +119,8 @@ impl LogControl {
 }
 
 /// Lets through what the specification in force lets through. The answer for each place in the code is remembered until
-/// the specification changes; only a level that some logger writes and others do not is asked about, and counted, each time.
+/// the specification changes; only a level that some logger writes and others do not is asked about, and counted, each
+/// time.
 struct SpecFilter {
     control: LogControl,
     pace: LibraryPace,

@@ -1,8 +1,8 @@
-//! The metrics, and their text in the format of Prometheus.
+//! Renders the metrics in the text format of Prometheus.
 //!
-//! Names and labels are Fabric's where the meaning is the same, so that dashboards and alerts go on to work; what Fabric's
-//! orderer does not tell begins with `ordering_`. Labels of channels are those of channels joined here, labels of nodes those of
-//! consenters, so there is a bound on every family.
+//! Names and labels are Fabric's where the meaning is the same, so that dashboards and alerts go on to work; what
+//! Fabric's orderer does not tell begins with `ordering_`. Labels of channels are those of channels joined here, labels
+//! of nodes those of consenters, so there is a bound on every family.
 
 mod channels;
 pub(super) mod families;

@@ -1,4 +1,4 @@
-//! The status page, and the JSON it shows.
+//! The content of the status page.
 
 use frontend_shim::process::status::StatusReport;
 use serde::Serialize;

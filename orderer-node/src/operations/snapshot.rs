@@ -115,9 +115,9 @@ pub trait Observed: Send + Sync + 'static {
 /// What is around a node and matters to its operator.
 #[derive(Clone, Debug)]
 pub struct Surroundings {
-    /// Ledgers lie below this folder.
+    /// Ledgers are below this folder.
     pub data_dir: PathBuf,
-    /// Journals lie below this one, if not below the other.
+    /// Journals are below this one, if not below the other.
     pub journal_dir: Option<PathBuf>,
     /// See [`Snapshot::disk_free_min_bytes`].
     pub disk_free_min_bytes: u64,
@@ -162,8 +162,8 @@ impl Surroundings {
 }
 
 impl NodeObserver {
-    /// Observes a node from now on. Without a registrar every channel that is served counts as one that the node is an active
-    /// consenter of.
+    /// Observes a node from now on. Without a registrar every channel that is served counts as one that the node is an
+    /// active consenter of.
     #[must_use]
     pub fn new(status: Arc<NodeStatus>, registrar: Option<Arc<dyn Registrar>>, surroundings: Surroundings) -> Self {
         Self { status, registrar, surroundings, started: SystemTime::now() }

@@ -17,8 +17,8 @@ use super::metrics;
 use super::metrics::families::{COUNT, Families, Family, Kind, SUM, Sample};
 use crate::config::{Statsd, StatsdNetwork};
 
-/// Sends all metrics at each interval until `stop`. A server that cannot be reached is tried again at the next; the log says so
-/// once.
+/// Sends all metrics at each interval until `stop`. A server that cannot be reached is tried again at the next; the log
+/// says so once.
 pub async fn push(settings: Statsd, operations: Operations, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(settings.write_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

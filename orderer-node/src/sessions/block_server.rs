@@ -1,6 +1,6 @@
 //! Serves blocks to a node that is catching up.
 //!
-//! Only a consenter of the channel's newest configuration may read ([`crate::sessions::rights`]); this is checked after
+//! Only a consenter of the channel's newest configuration may read ([`super::rights`]); this is checked after
 //! each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
 //! costs a few hundred kilobytes of memory, or one block. Its pipelined requests wait in its socket. A reader that
 //! stalls is disconnected.

@@ -187,8 +187,8 @@ const FILE: &str = "credentials";
 const MAGIC: &[u8; 8] = b"frontds1";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// From one writing of the file to the next, at first and at most. A frontend waits no longer than five seconds for its welcome, and may have
-/// to wait for two of them.
+/// From one writing of the file to the next, at first and at most. A frontend waits no longer than five seconds for its
+/// welcome, and may have to wait for two of them.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// See [`PAUSE_MIN`].
 const PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -58,7 +58,8 @@ impl Session {
             }
             match decode(frame)? {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
-                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the move yet.
+                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know
+                // of the move yet.
                 ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
                 ToNode::Submit(request) => self.submit(request).await,
                 ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),

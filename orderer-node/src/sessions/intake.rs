@@ -100,7 +100,7 @@ fn check(
     Ok(request)
 }
 
-/// The frontend in our own process seals with its own key, over memory that nobody else writes to.
+/// The frontend in our own process seals with its own key, over memory that only this process writes to.
 struct OurFrontend(FrontendId);
 
 impl Keyring for OurFrontend {

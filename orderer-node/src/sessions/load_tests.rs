@@ -30,7 +30,7 @@ struct Session {
 
 impl Session {
     async fn begin(host: &Arc<SessionHost>, identity: &TlsIdentity, key: &FrontendKey) -> Self {
-        // What lies in the buffers of sockets is not in the node's memory, and would be counted with it.
+        // What is in the buffers of sockets is not in the node's memory, and would be counted with it.
         let [listener, near] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
         listener.set_recv_buffer_size(SOCKET_BYTES).unwrap();
         near.set_send_buffer_size(SOCKET_BYTES).unwrap();
@@ -71,7 +71,8 @@ impl Session {
         }
     }
 
-    /// Sends requests of this size until the node takes no more, or has taken far too much. Says how many bytes it has taken.
+    /// Sends requests of this size until the node takes no more, or has taken far too much. Says how many bytes it has
+    /// taken.
     async fn flood(&mut self, request_bytes: usize) -> usize {
         let request = ToNode::Submit(vec![0; request_bytes].into()).encode();
         let mut taken = 0;

@@ -18,7 +18,8 @@ pub(super) async fn refuse<W: AsyncWrite + Unpin>(
     Err(SessionEnd::Refused(reason))
 }
 
-/// The writing half: answers before blocks, many frames in one write. Once there is a refusal nothing that waits is sent before it.
+/// The writing half: answers before blocks, many frames in one write. Once there is a refusal nothing that waits is
+/// sent before it.
 pub(super) async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: FrameWriter<W>,
     first: Bytes,

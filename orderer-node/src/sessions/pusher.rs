@@ -61,8 +61,8 @@ impl Pusher {
         }
     }
 
-    /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing here is
-    /// late: whatever is left out comes again as soon as it is decided.
+    /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing
+    /// here is late: whatever is left out comes again as soon as it is decided.
     async fn run_tentative(&self, from: u64, until: watch::Receiver<u64>) {
         let mut changes = self.joined.served.tentative().watch();
         let mut pushed: BTreeMap<u64, (Regency, [u8; 32])> = BTreeMap::new();
@@ -231,7 +231,8 @@ mod tests {
     use crate::channels::catch_up::tests::world::{World, channel};
     use crate::sessions::Caller;
 
-    /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its signer.
+    /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
+    /// signer.
     async fn pushed(world: &World, replica: u16, ledger: &Arc<Ledger>, number: u64) -> (Bytes, u32) {
         let host = world.host(replica, ledger);
         let (pushes, mut queue) = mpsc::channel(1);

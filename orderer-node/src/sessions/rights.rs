@@ -6,7 +6,7 @@
 //! |---|---|
 //! | the caller as a consenter | everything |
 //! | an orderer organisation whose TLS authority issued the caller's certificate | what frontends are sent |
-//! | neither, and the caller is a member of this group, which has ordered the channel before | this node's signatures for the blocks of the group, without their bodies |
+//! | neither, but the caller is a member of this group | our signatures of the group's blocks, without bodies |
 //! | neither | nothing |
 //!
 //! The third row is for a removed consenter. It ordered these blocks with us, including the one that removed it, and
@@ -207,8 +207,8 @@ impl SessionHost {
         }
     }
 
-    /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other groups counts, too: a channel that
-    /// has moved is configured there.
+    /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other
+    /// groups counts, too: a channel that has moved is configured there.
     pub(crate) async fn follow_configurations(&self) {
         let (mut in_force, mut joined) = (self.validator.configurations(), self.channels.watch());
         loop {
@@ -244,7 +244,8 @@ impl SessionHost {
         joined.values().map(|channel| channel.newest_config()).chain(not_joined).collect()
     }
 
-    /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the group.
+    /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the
+    /// group.
     fn member_of_key(&self, key: &Spki) -> Option<&Consenter> {
         let is_theirs = |contact: &Contact| contact.client_key == *key || contact.server_key == *key;
         let mut replicas = self.view.replicas();

@@ -147,14 +147,14 @@ impl Flow {
         Some(answered)
     }
 
-    /// What came of the next block in order; `None` if none is being judged. Cancel-safe.
+    /// The result of the next block in order; `None` if none is being verified. Cancel-safe.
     pub(super) async fn verified(&mut self) -> Option<VerifyResult> {
         let verified = self.verifying.next().await?;
         self.on_verified(&verified);
         Some(verified)
     }
 
-    /// The block that was judged, with those after it that are ready too, up to one that is refused.
+    /// The block that was verified, with those after it that are ready too, up to one that is refused.
     pub(super) fn ready(&mut self, first: VerifyResult) -> (Vec<Verified>, Option<Failure>) {
         let (mut blocks, mut next) = (Vec::new(), Some(first));
         while let Some(result) = next {

@@ -73,7 +73,7 @@ enum Signatures {
     Complete(Metadata),
     /// Too few signatures for a certificate.
     Few,
-    /// Nothing that could be judged.
+    /// Nothing that could be verified.
     Unknown,
 }
 
@@ -166,7 +166,7 @@ impl BlockStore {
     }
 
     fn put_one(&self, verified: Verified, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
-        // It was judged before a config block ahead of it had been stored.
+        // It was verified before a config block ahead of it had been stored.
         let is_outdated = !Arc::ptr_eq(&verified.rules, rules);
         let verified = if is_outdated {
             self.verify_block(Arc::clone(rules), verified.expected, verified.given, verified.source)?

@@ -49,7 +49,8 @@ enum NoAnswer {
 }
 
 impl BlockCatchUp {
-    /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would take.
+    /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would
+    /// take.
     pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> Heard {
         let mut heard = Heard::default();
         for source in &self.shared.sources {

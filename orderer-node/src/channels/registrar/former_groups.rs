@@ -58,7 +58,8 @@ impl Inner {
         joined.iter().any(|id| self.store.left(id).map_or(true, |notes| notes.iter().any(|note| note.contains(&name))))
     }
 
-    /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes files.
+    /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes
+    /// files.
     pub(super) fn note_ended(&self, id: &ChannelId, ledger: &Ledger, group: GroupId) -> anyhow::Result<()> {
         let mut noted = self.store.left(id)?;
         if noted.insert(note(ledger, group)? + ENDED) {

@@ -143,7 +143,7 @@ impl Hosting {
         Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
     }
 
-    /// The groups at work, in the order of their ids.
+    /// The running groups, in the order of their ids.
     #[must_use]
     pub fn list(&self) -> Vec<Arc<HostedGroup>> {
         self.groups().values().map(|running| Arc::clone(&running.hosted)).collect()
@@ -214,7 +214,7 @@ impl Hosting {
         self.setup.router.is_some()
     }
 
-    /// The group, if it is at work.
+    /// The group, if it is running.
     pub(super) fn find(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
@@ -239,8 +239,8 @@ impl Hosting {
         self.destinations.set_elsewhere(channel);
     }
 
-    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected in
-    /// its old one. Other members may still read them there.
+    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
+    /// in its old one. Other members may still read them there.
     pub(super) fn let_move(&self, group: GroupId, channel: &ChannelId) {
         if let Some(router) = &self.setup.router {
             router.hold(channel.clone());

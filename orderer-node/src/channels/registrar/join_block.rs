@@ -44,7 +44,8 @@ pub struct Membership {
     pub pinned: Arc<SigningKey>,
 }
 
-/// The keys that a consenter is known by: of its enrolment identity (type BFT), or of its TLS certificate (type etcdraft).
+/// The keys that a consenter is known by: of its enrolment identity (type BFT), or of its TLS certificate (type
+/// etcdraft).
 #[derive(Clone, Debug)]
 pub(super) struct OurKeys {
     pub(super) identity: Arc<SigningIdentity>,
@@ -53,7 +54,8 @@ pub(super) struct OurKeys {
 }
 
 impl OurKeys {
-    /// Finds this node among the consenters. Keys are compared, not certificates, so a renewed certificate changes nothing.
+    /// Finds this node among the consenters. Keys are compared, not certificates, so a renewed certificate changes
+    /// nothing.
     pub(super) fn membership(&self, group: &OrderingGroup) -> Option<Membership> {
         let keys = std::iter::once(self.identity.key()).chain(self.tls.as_ref());
         for key in keys {

@@ -18,7 +18,8 @@ impl Inner {
         self.data_dir.join("ledger").join(id.as_str())
     }
 
-    /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the loss of a disk.
+    /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the
+    /// loss of a disk.
     pub(super) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Ledger> {
         let dir = self.ledger_dir(id);
         let (ledger, damage) = Ledger::open_front(&dir)?;
@@ -67,8 +68,8 @@ impl Inner {
         joins.removing.iter().try_for_each(|id| self.finish_removal(id))
     }
 
-    /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same name
-    /// even while somebody still reads from an open file.
+    /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same
+    /// name even while a reader still has a file open.
     pub(super) fn finish_removal(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.throw_away_ledger(id)?;
         Ok(self.store.end_removal(id)?)

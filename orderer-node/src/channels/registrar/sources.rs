@@ -7,8 +7,8 @@ use rustls_pki_types::CertificateDer;
 use super::join_block::OurKeys;
 use crate::client::{Endpoint, EnvelopeFactory};
 
-/// Every address that a configuration names, with the TLS authorities of the organisation behind it. Without an identity to show orderers are reached
-/// in the clear.
+/// Every address that a configuration names, with the TLS authorities of the organisation behind it. Without an
+/// identity to show orderers are reached in the clear.
 pub(super) fn sources(config: &ChannelConfig, tls: Option<&TlsIdentity>) -> Vec<Endpoint> {
     let mut sources = Vec::new();
     for organization in config.orderer_organizations().values() {

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use replica_host::disk::{DirDisk, Disk, DiskError};
 
-/// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until nothing
-/// of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own orderer, and `<channel>.left` which groups
-/// the channel has left.
+/// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
+/// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
+/// orderer, and `<channel>.left` which groups the channel has left.
 #[derive(Debug)]
 pub(super) struct JoinStore(Arc<dyn Disk>, Mutex<()>);
 

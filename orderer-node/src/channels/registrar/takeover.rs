@@ -1,8 +1,10 @@
 //! Takes over the chains that a Fabric orderer left below `FileLedger.Location`.
 //!
 //! ```text
-//! block files -> every block verified -> our ledger -> mark "asking" -> join block     (at start, continued after a crash)
-//! the other members are asked for later blocks -> mark -> the group is asked to go on after the newest -> mark "open"
+//! at start, resumed after a crash:
+//!   block files -> every block verified -> our ledger -> mark "asking" -> join block
+//! then:
+//!   the other members are asked for later blocks -> mark -> vote to continue after the newest -> mark "open"
 //! ```
 //! The old files are never written to: without a block ordered here, the old orderer can be started again. A channel
 //! whose configuration does not name this node is followed.

@@ -100,7 +100,8 @@ fn msp(settings: &Settings) -> Resolving<LocalMspFiles> {
     Ok(LocalMspFiles { dir, keystore, id })
 }
 
-/// Keys in files, ECDSA over P-256 and SHA-256: the rest of Fabric's choices cannot be honoured, so they are not accepted.
+/// Keys in files, ECDSA over P-256 and SHA-256: the rest of Fabric's choices cannot be honoured, so they are not
+/// accepted.
 fn refuse_other_cryptography(settings: &Settings) -> Resolving<()> {
     let key = "General.BCCSP.Default";
     match settings.text(key)? {
@@ -120,8 +121,8 @@ fn refuse_other_cryptography(settings: &Settings) -> Resolving<()> {
     }
 }
 
-/// Where journals live: where Fabric's write-ahead log does. The value of Fabric's sample file says nothing when the ledger
-/// was moved elsewhere by a deployer who knows of one volume only.
+/// Where journals live: where Fabric's write-ahead log does. The value of Fabric's sample file says nothing when the
+/// ledger was moved elsewhere by a deployer who knows of one volume only.
 fn journal_dir(settings: &Settings, data_dir: &Path, notices: &mut Vec<Notice>) -> Resolving<Option<PathBuf>> {
     let key = "Consensus.WALDir";
     let Some(dir) = settings.file(key)? else { return Ok(None) };

@@ -176,7 +176,8 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
     entries
 }
 
-/// Values in a tree. What is inside a list or section counts again when that ends, so the bound is reached a little early.
+/// Values in a tree. What is inside a list or section counts again when that ends, so the bound is reached a little
+/// early.
 fn size(node: &Node) -> usize {
     match &node.content {
         Content::Nothing | Content::Text(_) => 1,
@@ -196,7 +197,7 @@ const VALUES_MAX: usize = 100_000;
 mod tests {
     use super::*;
 
-    /// A tree in short: what stands on which line.
+    /// A tree in short: what is on which line.
     fn short(node: &Node) -> String {
         match &node.content {
             Content::Nothing => "-".to_owned(),

@@ -102,7 +102,8 @@ impl Spool {
         Ok(read(&*self.disk, number)?.map(|(envelopes, _)| envelopes))
     }
 
-    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on twice and ordered once.
+    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on
+    /// twice and ordered once.
     pub(super) fn remove(&self, number: u64) -> Result<(), DiskError> {
         self.disk.remove(&name_of(number))?;
         self.files().remove(&number);

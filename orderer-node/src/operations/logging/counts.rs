@@ -20,8 +20,8 @@ pub(super) struct Counts {
 }
 
 impl LogCounts {
-    /// The level as Fabric calls it; how many entries were looked at, because some logger writes that level; and how many were
-    /// written.
+    /// The level as Fabric calls it; how many entries were looked at, because some logger writes that level; and how
+    /// many were written.
     #[must_use]
     pub fn by_level(&self) -> [(&'static str, u64, u64); LEVELS] {
         std::array::from_fn(|at| (NAMES[at], self.written[at] + self.left_out[at], self.written[at]))

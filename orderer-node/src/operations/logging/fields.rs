@@ -1,4 +1,4 @@
-//! The message and the fields of one event, as text and as JSON.
+//! The content of one log event, as text or JSON.
 
 use std::fmt::{self, Write as _};
 

@@ -53,8 +53,9 @@ pub struct FormatError {
 impl FromStr for Format {
     type Err = FormatError;
 
-    /// `json`, `logfmt`, or text with the verbs `%{color}`, `%{id}`, `%{level}`, `%{message}`, `%{module}`, `%{shortfunc}`
-    /// and `%{time}`, each with an option after a colon if wanted. Whatever is not a verb is text. Empty is Fabric's own.
+    /// `json`, `logfmt`, or text with the verbs `%{color}`, `%{id}`, `%{level}`, `%{message}`, `%{module}`,
+    /// `%{shortfunc}` and `%{time}`, each with an option after a colon if wanted. Whatever is not a verb is text. Empty
+    /// is Fabric's own.
     fn from_str(text: &str) -> Result<Self, FormatError> {
         match text {
             "json" => return Ok(Self::Json),

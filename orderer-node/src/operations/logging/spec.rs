@@ -26,8 +26,8 @@ pub struct SpecError {
     why: String,
 }
 
-/// The least level that is written. Beyond `error` Fabric has levels for what ends the process; nothing here is logged at
-/// those, so they silence everything.
+/// The least level that is written. Beyond `error` Fabric has levels for what ends the process; nothing here is logged
+/// at those, so they silence everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Threshold {
     Payload,

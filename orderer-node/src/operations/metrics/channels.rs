@@ -1,4 +1,4 @@
-//! What each channel is to this node, and how far it has come.
+//! Metrics of this node's channels.
 
 use super::families::{Families, Sample};
 use crate::operations::Snapshot;

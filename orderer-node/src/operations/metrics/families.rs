@@ -1,4 +1,4 @@
-//! Families with their help and kind, samples with their labels; and the text format of Prometheus.
+//! The data model of metric families, with its Prometheus text format.
 
 use std::fmt::{Display, Write as _};
 

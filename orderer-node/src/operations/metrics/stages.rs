@@ -1,4 +1,4 @@
-//! What the process uses of its processors, and what for.
+//! Metrics of processor time by stage.
 
 use replica_host::stages::StageReport;
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::channels::registrar::HostedGroup;
 
-/// Section `levels` holds one for each group at work.
+/// Section `levels` holds one for each running group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LevelReport {
     /// Its id, hexadecimal.

@@ -1,4 +1,4 @@
-//! The report in typed parts, and its JSON form.
+//! The typed parts of the status report.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct NodeReport {
     pub client_side: StatusReport,
     /// What clients do, by channel.
     pub traffic: Vec<TrafficSnapshot>,
-    /// The groups at work.
+    /// The running groups.
     pub groups: Vec<GroupReport>,
     /// The groups that order no channel of this node any more, by the first digits of their ids. It does not matter
     /// which of their members are up.

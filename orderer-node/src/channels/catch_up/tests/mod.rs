@@ -54,7 +54,8 @@ async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_
     assert!(report.channels.is_empty());
     assert_eq!((report.sources[0].name.as_str(), report.sources[0].wrong_bodies), ("replica 1", 1));
     assert!(report.sources[1..].iter().all(|honest| honest.wrong_bodies + honest.silent_bodies == 0), "{report:?}");
-    // Links and signatures are read once more and never stored; all else is judged, or what pipes and buffers hold.
+    // Links and signatures are read once more and never stored; all else is being verified, or what pipes and buffers
+    // hold.
     let beside_bodies = count.read() - 10_000 * ENTRY_BYTES as u64;
     assert!(count.most() < beside_bodies + (512 << 10), "{} bytes in flight", count.most());
 }
@@ -477,7 +478,7 @@ async fn what_others_made_is_stored_without_the_signatures_that_a_source_has_add
 async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a_peer_would_take_it() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
-    // Nobody of the others has certified what came after.
+    // None of the others has certified what came after.
     world.grow(&truth, 100, 60);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     let tip = truth.tip().unwrap();

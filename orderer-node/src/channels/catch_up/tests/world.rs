@@ -44,14 +44,14 @@ pub(crate) struct World {
     pub(super) genesis: Bytes,
     pub(crate) config: ChannelConfig,
     pub(crate) group: Arc<OrderingGroup>,
-    /// Who the members are in TLS.
+    /// The members' TLS identities.
     pub(crate) tls: Vec<TlsIdentity>,
     profile: GenesisProfile,
     organizations: [Organization; 2],
     signers: Vec<BlockSigner>,
     folder: TempDir,
     ledgers: AtomicU64,
-    /// Groups go on for as long as somebody could tell them of configurations.
+    /// Groups go on for as long as their sender of configurations lives.
     in_force: Mutex<Vec<InForce>>,
 }
 

@@ -61,8 +61,8 @@ impl Hosting {
         is_under_way || !hosted.spool.waiting().is_empty()
     }
 
-    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing left to do for the
-    /// instances up to `settled`.
+    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing
+    /// left to do for the instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
         let Some(Running { hosted, origin, resubmissions }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
