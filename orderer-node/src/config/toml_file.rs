@@ -26,13 +26,13 @@ pub enum ConfigError {
     Read {
         /// The configuration file.
         path: PathBuf,
-        /// Why.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The file is not TOML, lacks a key, or has a value of the wrong kind.
     #[error("{path}:{line}: {why}")]
     Form {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
@@ -42,7 +42,7 @@ pub enum ConfigError {
     /// A key that means nothing.
     #[error("{path}:{line}: unknown key `{key}`{}", unknown_key::hint(nearest.as_deref()))]
     UnknownKey {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
@@ -54,7 +54,7 @@ pub enum ConfigError {
     /// A value that cannot be what its key wants, or contradicts another.
     #[error("{path}: {key}: {why}")]
     Value {
-        /// The file.
+        /// The configuration file.
         path: PathBuf,
         /// The key, with its section.
         key: &'static str,

@@ -196,7 +196,7 @@ mod tests {
         let verify = |level, of: &[usize]| {
             let consents = of.iter().map(|member| consents[*member].clone()).collect();
             let body = command::encode(&[Command::RaiseLevel { level, consents }]);
-            Rules::default().verify(
+            Rules::default().judge(
                 &body,
                 Client::Replica(ReplicaId(0)),
                 Some(levels.members()),

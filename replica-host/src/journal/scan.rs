@@ -73,7 +73,6 @@ impl Scan {
         self.chain.unwrap_or(self.segment.chain)
     }
 
-    /// The segment.
     pub(crate) const fn segment(&self) -> &Arc<Segment> {
         &self.segment
     }

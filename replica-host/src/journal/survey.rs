@@ -33,7 +33,6 @@ pub(crate) struct Survey {
     /// Bodies of decisions after the checkpoint whose positions were forgotten, with the place of the decision.
     pub(crate) forgotten: Vec<(InstanceId, Digest, Position)>,
     pub(crate) after: InstanceId,
-    /// The first segment.
     pub(crate) first: u32,
     /// So much of the segment that was read last is known to be durable.
     synced: u32,

@@ -31,7 +31,6 @@ impl<K: Ord + Clone, J> Turns<K, J> {
         line.push_back((cost, job));
     }
 
-    /// The next work.
     pub(super) fn pop(&mut self) -> Option<J> {
         let (served, client) = self.order.pop_first()?;
         self.now = served;

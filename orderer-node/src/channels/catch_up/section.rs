@@ -8,7 +8,7 @@ use fabric_proto::block::header_hash;
 pub(super) struct Section {
     /// The first block of the section.
     from: u64,
-    /// The last one.
+    /// The last block of the section.
     top: u64,
     /// From the last block downwards, to the one before the first when complete.
     hashes: Vec<[u8; 32]>,

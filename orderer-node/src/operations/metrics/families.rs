@@ -8,7 +8,6 @@ use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
 #[derive(Default)]
 pub(in crate::operations) struct Families(Vec<Family>);
 
-/// One family.
 pub(in crate::operations) struct Family {
     /// Its name, in the form of Prometheus.
     pub(in crate::operations) name: String,
@@ -120,7 +119,6 @@ impl Families {
         self.add(Kind::Histogram, name, help, samples);
     }
 
-    /// All families.
     pub(in crate::operations) fn list(&self) -> &[Family] {
         &self.0
     }
