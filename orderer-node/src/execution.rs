@@ -1,4 +1,4 @@
-//! What a node does with the order: it cuts, signs and stores the blocks of a group's channels.
+//! Executes a group's decisions, turning them into the signed blocks of its channels.
 
 pub mod application;
 pub mod embedded;
@@ -7,6 +7,7 @@ pub mod hosted;
 pub mod joined;
 mod opening_votes;
 pub mod resubmission;
+mod signature_style;
 pub mod signer;
 pub mod tentative;
 pub mod validator;

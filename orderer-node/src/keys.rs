@@ -1,21 +1,22 @@
 //! The keys that this node accepts, by the rules of Fabric's channels.
 //!
-//! One private key stands for a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
+//! One private key identifies a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
 //! server TLS certificate (type etcdraft). The channel configuration pins it, and the vote key is derived from it
 //! ([`replica_host::keys`]). [`NodeKeyring`] adds which frontends are admitted and which levels the members consent to.
-//! Contract 7.2, 7.5, 9.2.
+//! See docs/fabric-contract.md#local-msp, docs/fabric-contract.md#signing and docs/fabric-contract.md#bft-consenters.
 
-mod frontend_door;
+mod frontend_admission;
 mod frontends;
 mod keyring;
 mod levels;
 #[cfg(test)]
 pub(crate) mod test_authority;
 
-pub use frontend_door::AdmitError;
 pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
+pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};
+
+pub use frontend_admission::AdmitError;
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
 pub(crate) use levels::LevelNotice;
-pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};

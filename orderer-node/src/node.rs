@@ -1,15 +1,14 @@
-//! The process: reads what the configuration points at, recovers, starts every task, and ends with one clear line.
+//! The life cycle of a node's process, from the resolved configuration to its last log line.
 
+mod connections;
 mod services;
 
-use std::os::unix::fs::FileTypeExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
-use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::Service;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -17,24 +16,20 @@ use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::links::router::Router;
 use frontend_shim::process::status::Counters;
 use frontend_shim::release::Stamp;
-use replica_host::log::pace::LogPace;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{
-    Accepted, Acceptor, Acceptors, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits,
-    MESH_CONNECTIONS_MAX, Priority, Security, acceptor, classifying_acceptor,
+    Acceptors, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor,
 };
-use replica_host::stages::{self, Stage};
+use replica_host::stages;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
 use replica_host::tls::{self, ClientAuth};
 use replica_host::work_pool::WorkPool;
-use rustls_pki_types::CertificateDer;
-use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
@@ -43,7 +38,6 @@ use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over};
-use crate::sessions::{self, Caller, SessionEnd, visitors};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// Runs a node until it is told to stop or can no longer go on.
@@ -51,18 +45,18 @@ use crate::stop_signals::{StopSignals, Terminal};
 /// # Errors
 /// What keeps it from starting, or the fault that ended it.
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
-    hear_of_file_limits()?;
+    handle_file_size_signal()?;
     descriptors::raise_limit();
     let (faults, mut fault) = Faults::channel();
     let shutdown = CancellationToken::new();
     let _guard = shutdown.clone().drop_guard();
-    // From here on: whoever reads that the node serves may stop it at once, and recovery may take long.
+    // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
     let mut signals = StopSignals::hear(Terminal::Outlive)?;
     let disks = Disks::of(&config);
     let serving = async {
         disks.wait_for_room().await;
         if let Err(error) = start(&config, log, faults, shutdown.clone()).await {
-            // What it met may only be the consequence.
+            // The start error may only be the consequence of a fault.
             return Err(fault.try_recv().map_or(error, |fault| {
                 fault.log();
                 fault.into()
@@ -88,7 +82,7 @@ pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> 
     ended.inspect_err(|error| disks.begin_again_after(error))
 }
 
-/// Starts a node: when this returns it serves requests. Gives what its channels are administered with.
+/// Starts a node: when this returns it serves requests. Returns the registrar of its channels.
 ///
 /// # Errors
 /// What keeps it from starting.
@@ -154,15 +148,15 @@ impl Node {
         if config.stage_times_exact {
             stages::time_every_visit();
         }
-        say_what_is_not_checked(config.verification);
-        services::say_what_is_not_applied(config);
+        log_verification_mode(config.verification);
+        services::warn_of_ignored_settings(config);
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
         let cluster = match &config.cluster {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
             None => None,
         };
-        let (mesh_door, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
-        let registrar = self.registrar(config, (&mesh_door, &router), faults.clone()).await?;
+        let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
+        let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
 
         let counters = Arc::new(Counters::default());
         let service = Service::new(self.channels.clone(), router, Arc::clone(&counters))
@@ -171,23 +165,23 @@ impl Node {
         let service = services::bounded(service, config);
         let (grpc, accepted_grpc) = acceptor(descriptors::connections(GRPC_CONNECTIONS_MAX));
         let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
-        let (frontend, accepted_frontends) = frontend_door(registrar.clone());
+        let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
         let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
         let grpc = config.embedded_frontend.then_some(grpc);
-        let doors = match cluster {
+        let acceptors = match cluster {
             Some(_) => Acceptors { grpc, mesh: None, frontend: None },
             None => Acceptors { grpc, ..private.clone() },
         };
         let binds = config.tls.as_ref().is_some_and(|tls| tls.client_auth_required);
         let address = listener.address();
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
-        let mut listeners = vec![listener.start(self.security(config)?, doors, limits)];
+        let mut listeners = vec![listener.start(self.security(config)?, acceptors, limits)];
         if let Some(cluster) = cluster {
             let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
-        tokio::spawn(mesh_door.clone().run(accepted_mesh));
+        tokio::spawn(mesh_acceptor.clone().run(accepted_mesh));
         tokio::spawn(serve_frontends(accepted_frontends, registrar.clone()));
         tokio::spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
         if let Some(path) = &config.sockets.broadcast {
@@ -202,7 +196,7 @@ impl Node {
             channels: self.channels.clone(),
             counters,
             registrar: registrar.clone(),
-            mesh_door,
+            mesh_door: mesh_acceptor,
             listeners,
         };
         let observer = services::observer(config, status, administration, watched)?;
@@ -228,7 +222,7 @@ impl Node {
     async fn registrar(
         &mut self,
         config: &Resolved,
-        (mesh_door, router): (&MeshAcceptor, &Arc<Router>),
+        (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
         faults: Faults,
     ) -> anyhow::Result<Registrar> {
         let hosting = HostingSetup {
@@ -241,11 +235,11 @@ impl Node {
             verification: config.verification,
             limits: config.limits.clone(),
             settings: config.group_settings.clone(),
-            // One of them is never busy with large work.
+            // One thread is always free of large jobs.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
-            hear: WorkPool::start("hear", threads(), HEAR_JOBS_MAX)?,
+            hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
             sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
-            mesh_door: mesh_door.clone(),
+            mesh_door: mesh_acceptor.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
             faults,
         };
@@ -267,7 +261,7 @@ impl Node {
         Ok(registrar)
     }
 
-    /// The certificates of this node whose end its operator should not miss.
+    /// The certificates of this node whose expiry is monitored.
     fn watched_certificates(&self, config: &Resolved) -> anyhow::Result<Vec<WatchedCertificate>> {
         let mut watched = vec![WatchedCertificate::new("signing", self.msp.identity().certificate().der())?];
         if let Some(tls) = &self.tls {
@@ -282,7 +276,8 @@ impl Node {
     fn security(&self, config: &Resolved) -> anyhow::Result<Security> {
         let (Some(identity), Some(files)) = (&self.tls, &config.tls) else { return Ok(Security::Plain) };
         let client_auth = if files.client_auth_required {
-            // Clients of every organisation of every channel, whom the operator names besides, and the consenters.
+            // The clients of every organisation of every channel, those of the operator's authorities, and the
+            // consenters.
             let authorities = services::authorities(&files.client_root_cas)?;
             let trusted = TrustedClients::following(self.channels.clone(), authorities)?;
             ClientAuth::Required(Arc::new(trusted.looking_back(files.time_shift)))
@@ -294,79 +289,13 @@ impl Node {
     }
 }
 
-/// Serves the connections of applications and peers.
-async fn serve_clients(
-    mut accepted: mpsc::Receiver<Accepted>,
-    service: Service,
-    binds: bool,
-    shutdown: CancellationToken,
-) {
-    while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
-        let client = match certificates.first() {
-            Some(certificate) if binds => ClientConnection::over_tls(peer.to_string(), certificate),
-            _ => ClientConnection::unbound(peer.to_string()),
-        };
-        let (service, shutdown) = (service.clone(), shutdown.clone());
-        tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
-    }
-}
-
-/// Where frontends in other processes come in, and readers of blocks.
-fn frontend_door(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
-    let judge = move |certificate: &CertificateDer<'static>| {
-        visitors::standing(&registrar.hosting().session_hosts(), certificate)
-    };
-    classifying_acceptor(FRONTEND_PLACES, Arc::new(judge))
-}
-
-/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right one.
-async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
-    // What strangers do must not hide what those do whom the operator knows.
-    let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
-    while let Some(Accepted { socket, peer, certificates, standing }) = accepted.recv().await {
-        let Some(certificate) = certificates.into_iter().next() else { continue };
-        let registrar = registrar.clone();
-        let hosts = move |group| {
-            if standing != Priority::Stranger {
-                registrar.hosting().ask_for(group);
-            }
-            registrar.hosting().session_hosts()
-        };
-        let pace = Arc::clone(if standing == Priority::Stranger { &of_strangers } else { &of_others });
-        tokio::spawn(async move {
-            let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
-            match Stage::SessionSocket.follow(session).await {
-                Ok(()) => tracing::debug!(%peer, "a frontend session ended"),
-                Err(end @ (SessionEnd::Garbage(_) | SessionEnd::Refused(_))) => {
-                    if let Some(held_back) = pace.due() {
-                        tracing::warn!(%peer, %end, held_back, "a frontend session ended");
-                    }
-                }
-                Err(end) => tracing::debug!(%peer, %end, "a frontend session ended"),
-            }
-        });
-    }
-}
-
 /// A node whose blocks do not become durable must not go on as if they did.
 async fn report_unsynced(channels: Channels, faults: Faults) {
     let UnsyncedLedger { channel, error } = channels.unsynced().await;
     faults.report(Fault::Unsynced { channel, error });
 }
 
-/// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
-fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
-    if let Some(parent) = path.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-    }
-    let is_socket = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
-        std::fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
-    }
-    UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))
-}
-
-fn say_what_is_not_checked(verification: Verification) {
+fn log_verification_mode(verification: Verification) {
     match verification {
         Verification::Full => {
             tracing::info!("verification: every envelope against its channel's Writers policy, by every node")
@@ -377,9 +306,9 @@ fn say_what_is_not_checked(verification: Verification) {
     }
 }
 
-/// A write beyond a limit on the size of files fails then, as it does on a full disk, instead of ending the process without a
-/// word. Holds until the process ends.
-fn hear_of_file_limits() -> anyhow::Result<()> {
+/// Makes a write beyond the file size limit fail as on a full disk, instead of killing the process silently. Holds
+/// until the process ends.
+fn handle_file_size_signal() -> anyhow::Result<()> {
     drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
     Ok(())
 }
@@ -388,9 +317,9 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
 }
 
-/// Blocks fetched from others that may be in the pool that checks them, or on their way out of it. What clients send there has bounds of its
-/// own: [`replica_host::work_pool::ClientWork`].
+/// Fetched blocks that may be in the verify pool or on their way out of it. Clients' jobs there have their own bounds:
+/// [`replica_host::work_pool::ClientWork`].
 const VERIFY_JOBS_MAX: usize = 1024;
 
 /// The same for messages of other members.
-const HEAR_JOBS_MAX: usize = 1024;
+const MEMBER_JOBS_MAX: usize = 1024;

@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-/// A host and a port. Deployers give names as well as numbers (`orderer.example.com:9443`), so a name stays a name until
-/// [`ListenAddress::resolve`].
+/// A host and a port. Deployers give names as well as numbers (`orderer.example.com:9443`), so a name stays a name
+/// until [`ListenAddress::resolve`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListenAddress {
     host: String,
@@ -21,15 +21,15 @@ pub struct NotAnAddress;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot find the address of {address}: {why}")]
 pub struct ResolveError {
-    /// What was to be listened on.
+    /// The configured address.
     pub address: ListenAddress,
-    /// Why not.
+    /// The resolver's error.
     pub why: String,
 }
 
 impl ListenAddress {
-    /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all means all
-    /// IPv4 interfaces.
+    /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all
+    /// means all IPv4 interfaces.
     ///
     /// # Errors
     /// The host can be neither a number nor a name.
@@ -83,7 +83,7 @@ impl FromStr for ListenAddress {
                 number.parse::<Ipv6Addr>().map_err(|_| NotAnAddress)?;
                 Self::new(number, port)
             }
-            // Without brackets nobody can tell where an IPv6 number ends.
+            // Without brackets the end of an IPv6 address is ambiguous.
             None if host.contains(':') => Err(NotAnAddress),
             None => Self::new(host, port),
         }

@@ -1,4 +1,4 @@
-//! The application behind the total order: hands decisions to the block cutter and its blocks to the signers.
+//! The replicated application: it feeds decisions through the block cutter to the signers.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub struct Application {
     timers: CutTimers,
     clock: Clock,
     in_force: InForce,
-    left_overs: Resubmissions,
+    resubmissions: Resubmissions,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
     /// The last hand-over that was delivered and that the replica was not told of yet.
@@ -70,7 +70,7 @@ impl Application {
     /// Goes on from this state.
     ///
     /// # Errors
-    /// A ledger holds another block than the state speaks of.
+    /// A ledger holds another block than the state names.
     pub fn new(
         ordering: Ordering,
         channels: JoinedChannels,
@@ -78,7 +78,7 @@ impl Application {
         catch_up: BlockCatchUp,
         clock: Clock,
         in_force: InForce,
-        left_overs: Resubmissions,
+        resubmissions: Resubmissions,
     ) -> Result<Self, Fault> {
         let (timers, counts, outputs) = (CutTimers::default(), ApplicationCounts::default(), Vec::new());
         let mut application = Self {
@@ -91,7 +91,7 @@ impl Application {
             timers,
             clock,
             in_force,
-            left_overs,
+            resubmissions,
             counts,
             outputs,
             hand_over: None,
@@ -100,12 +100,12 @@ impl Application {
         Ok(application)
     }
 
-    /// Goes on from the state in another snapshot of this group, which may speak of blocks that the ledgers lack. These are fetched from now on, and
-    /// blocks that are cut later wait in the ledgers until they are there. Blocks that are being signed are among the
-    /// missing ones or follow what is stored; either way they find their place.
+    /// Continues from another snapshot of this group, which may name blocks that the ledgers lack. These are fetched
+    /// from now on, and later blocks wait in the ledgers for them. A block that is being signed is either among the
+    /// missing ones or follows what is stored; both cases are handled.
     ///
     /// # Errors
-    /// The bytes are no state, or a ledger holds another block than the state speaks of.
+    /// The bytes are not a state, or a ledger holds another block than the state names.
     pub fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
         self.ordering = self.ordering.successor(snapshot)?;
         self.ahead.on_restored();
@@ -125,7 +125,7 @@ impl Application {
         Ok(())
     }
 
-    /// Brings what surrounds one channel to where the state is.
+    /// Brings one channel's ledger, configuration and flags up to the state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         let Some(stretch) = self.ordering.stretch(id) else { return Ok(()) };
         let tip = tip_of(stretch.tip);
@@ -151,8 +151,8 @@ impl Application {
         Ok(())
     }
 
-    /// Takes in a channel in this place in the order: blocks that were cut before are fetched, later ones are stored as they
-    /// are cut.
+    /// Takes in a channel in this place in the order: blocks that were cut before are fetched, later ones are stored as
+    /// they are cut.
     ///
     /// # Errors
     /// The group has opened it with another genesis block, or its ledger holds another history. Nothing changes then.
@@ -163,8 +163,8 @@ impl Application {
         Ok(())
     }
 
-    /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been taken
-    /// up after any block: what is missing here up to that one is fetched then.
+    /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been
+    /// taken up after any block: what is missing here up to that one is fetched then.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
         let Some(opened) = self.ordering.stretch(id).map(|it| tip_of(it.opened_at)) else { return Ok(()) };
         if opened == channel.opened_at {
@@ -178,9 +178,9 @@ impl Application {
         Err(Fault::OtherGenesis { channel: id.to_string() })
     }
 
-    /// The group orders another chain under this name than the one that is here. An administrator has joined a false first block; or the
-    /// chain was taken over with blocks that no quorum knew of; or what is on the disk comes from elsewhere. The rest of the group is none the
-    /// worse for it.
+    /// Leaves a channel for which the group orders another chain than ours. An administrator joined a wrong genesis
+    /// block, the chain was taken over with blocks that no quorum knew, or the disk's content comes from elsewhere. The
+    /// rest of the group is not affected.
     fn leave_other_chain(&self, id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {
         refuse_other_chain(id, channel, fault)?;
         self.leave(id);
@@ -196,7 +196,8 @@ impl Application {
     /// Executes a decision: the blocks it completes are on their way when this returns.
     ///
     /// # Errors
-    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is unknown here.
+    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is
+    /// unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
@@ -216,9 +217,9 @@ impl Application {
                     self.on_configured(&channel, config);
                 }
                 Output::Moved { channel, tip } => self.on_moved(&channel, tip_of(tip)),
-                Output::LeftOver { .. } if decision.instance <= self.left_overs.settled => {}
+                Output::LeftOver { .. } if decision.instance <= self.resubmissions.settled => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
-                    self.left_overs.take(channel, sequence, envelopes);
+                    self.resubmissions.take(channel, sequence, envelopes);
                 }
                 Output::Block(block) => self.on_block(block).await?,
                 Output::Configured { channel, config } => self.on_configured(&channel, config),
@@ -228,7 +229,7 @@ impl Application {
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),
-                // A lone member of the first release ordered its own oversized joins, and every release passes them over.
+                // A lone member of the first release ordered its own oversized joins, and every release skips them.
                 Output::Skipped { reason: SkipReason::Malformed(error), .. }
                     if !matches!(error, CommandError::GenesisTooLong { .. }) =>
                 {
@@ -240,11 +241,11 @@ impl Application {
         Ok(())
     }
 
-    /// Executes, apart, what is likely to be decided: blocks that it completes are on their way to frontends when this
-    /// returns, in the channels whose peers believe nobody less than a quorum.
+    /// Executes a batch speculatively, on separate state. When this returns, the blocks that it completes are on their
+    /// way to frontends, for channels whose peers require a quorum's signatures.
     ///
     /// # Errors
-    /// Nobody signs any more.
+    /// The signing task has ended.
     pub async fn deliver_tentatively(&mut self, tentative: &Tentative) -> Result<(), Fault> {
         let blocks = Stage::Cut.within(|| self.ahead.execute(&self.ordering, tentative));
         for block in blocks {
@@ -300,7 +301,7 @@ impl Application {
         self.timers.take_expired(self.clock.now(), &self.ordering)
     }
 
-    /// What to ask the group for, so that it opens the channels joined here that are not open yet.
+    /// The commands that vote to open the joined channels that are not open yet.
     #[must_use]
     pub fn to_open(&self) -> Vec<Command> {
         let channels = self.channels.list();
@@ -308,16 +309,16 @@ impl Application {
         closed.filter_map(|(_, channel)| channel.opening.load().as_deref().cloned()).collect()
     }
 
-    /// By which rules it executes.
+    /// The level of the rules that it executes.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.ordering.level()
     }
 
-    /// What its channels leave over after they have moved.
+    /// The envelopes of its moved channels that are to be resubmitted.
     #[must_use]
-    pub const fn left_overs(&self) -> &Resubmissions {
-        &self.left_overs
+    pub(crate) const fn resubmissions(&self) -> &Resubmissions {
+        &self.resubmissions
     }
 
     /// What it has done.
@@ -357,7 +358,7 @@ impl Application {
         }
     }
 
-    /// Requests that name it are judged by it from now on, and so is what clients send here.
+    /// From now on this configuration validates the requests that name it, and what clients send here.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
         self.in_force.set_rules(self.ordering.rules());
         if let Some(channel) = self.channels.get(id) {
@@ -385,7 +386,7 @@ impl Application {
     fn on_skipped(&mut self, channel: Option<&ChannelId>, reason: &SkipReason) {
         let count = match reason {
             SkipReason::Duplicate => &mut self.counts.duplicates,
-            // Asks that come after the last one that was needed are the normal case.
+            // Votes that arrive after the last one needed are normal.
             SkipReason::NotOpenCut(_) | SkipReason::ChannelOpen => return,
             _ => &mut self.counts.skipped,
         };

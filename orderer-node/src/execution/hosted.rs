@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::application::{Application, ApplicationCounts};
 use super::joined::JoinedChannel;
-use super::opening_votes::OpeningAsks;
+use super::opening_votes::OpeningVotes;
 use crate::fault::Fault;
 use crate::keys::NodeKeyring;
 
@@ -24,34 +24,34 @@ pub(super) struct OrderingService {
     pub me: ReplicaId,
     pub mesh: MeshHandle,
     pub keyring: Arc<NodeKeyring>,
-    pub openings: OpeningAsks,
+    pub opening_votes: OpeningVotes,
     pub counts: watch::Sender<ApplicationCounts>,
 }
 
-/// What the administrator wants of a group at work. It has its place in the order of deliveries.
+/// An administrator's instruction to a running group. It is serialised with deliveries.
 #[derive(Debug)]
 pub enum Control {
     /// Take in a channel.
     Join {
-        /// Its name.
+        /// The channel's name.
         id: ChannelId,
-        /// The channel.
+        /// Its ledger and state at this node.
         channel: Arc<JoinedChannel>,
         /// Told when it is in, or why it cannot be.
         done: oneshot::Sender<Result<(), Fault>>,
     },
     /// Let go of a channel.
     Leave {
-        /// Its name.
+        /// The channel's name.
         id: ChannelId,
         /// Told when the group does not touch its ledger any more.
         done: oneshot::Sender<()>,
     },
     /// Give the lead to another replica.
     HandOver {
-        /// To whom.
+        /// The next leader.
         to: ReplicaId,
-        /// Told the regency whose lead is given away, if it is ours to give; else who leads, and which regency.
+        /// Receives the regency that is handed over, if we lead it; otherwise the leader and the current regency.
         done: oneshot::Sender<Result<Regency, (ReplicaId, Regency)>>,
     },
 }
@@ -76,10 +76,10 @@ impl replica_host::Application for OrderingService {
 
     /// Waits until every block that was cut is in its ledger, and the envelopes of moved channels are resubmitted.
     fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
-        let (ledgers, left_overs) = (self.application.ledgers(), self.application.left_overs().clone());
-        let taken = left_overs.taken();
+        let (ledgers, resubmissions) = (self.application.ledgers(), self.application.resubmissions().clone());
+        let taken = resubmissions.taken();
         Box::pin(async move {
-            left_overs.are_passed_on(taken).await;
+            resubmissions.are_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
                 // A channel that is removed meanwhile needs no blocks any more.
@@ -109,18 +109,18 @@ impl replica_host::Application for OrderingService {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.application.next_timer().into_iter().chain([self.openings.due()]).min()
+        self.application.next_timer().into_iter().chain([self.opening_votes.due()]).min()
     }
 
     fn on_timer(&mut self) -> Vec<Bytes> {
         let expired = self.application.take_expired().into_iter();
         let cuts = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number });
-        let openings = self.openings.take_due(|| {
+        let opening_votes = self.opening_votes.take_due(|| {
             // A member that is away may be going back to an earlier release.
             let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
             raise.into_iter().chain(self.application.to_open()).collect()
         });
-        cuts.chain(openings).map(|command| command::encode(&[command])).collect()
+        cuts.chain(opening_votes).map(|command| command::encode(&[command])).collect()
     }
 
     fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {
@@ -128,7 +128,7 @@ impl replica_host::Application for OrderingService {
         match control {
             Control::Join { id, channel, done } => {
                 let _ = done.send(self.application.join(&id, &channel));
-                self.openings.look_now();
+                self.opening_votes.check_now();
             }
             Control::Leave { id, done } => {
                 self.application.leave(&id);

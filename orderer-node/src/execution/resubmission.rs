@@ -1,12 +1,13 @@
-//! Envelopes of a channel that has moved, which its old group still orders: they were acknowledged, so each member that goes
-//! along passes them on to the new group.
+//! Resubmits to a moved channel's new group the envelopes that its old group still orders.
 //!
-//! Every one of them does, since nobody can rely on another; what comes more than once is left out there, and what was ordered so long ago that the new
-//! group may have forgotten it is left out here. A checkpoint of the old group waits until what was left over before it is held by enough members of
-//! the new one, so after a crash it comes up again from the journal; or until it is on the disk, if the new group cannot take it (protocol.md,
-//! Succession).
+//! They were acknowledged, so every member that moves along resubmits them; none can rely on another. The new group
+//! drops duplicates. Envelopes that were ordered so long ago that it may have forgotten them are dropped here.
+//!
+//! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
+//! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
+//! (PROTOCOL.md#normal-phase).
 
-mod kept;
+mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,27 +23,27 @@ use replica_host::disk::DiskError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-pub use self::kept::Kept;
+pub use self::spool::Spool;
 
-/// Where the members of a group put what is left over. Clones share it.
+/// The sending end of a group's resubmission queue. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Resubmissions {
-    queue: mpsc::UnboundedSender<LeftOver>,
+    queue: mpsc::UnboundedSender<Resubmission>,
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
-    /// What was left over up to this instance was passed on before the group last ended.
+    /// The envelopes up to this instance were resubmitted before the group last ended.
     pub(crate) settled: InstanceId,
 }
 
-/// The other end.
+/// The receiving end of a group's resubmission queue.
 #[derive(Debug)]
 pub struct ResubmissionQueue {
-    waiting: mpsc::UnboundedReceiver<LeftOver>,
+    waiting: mpsc::UnboundedReceiver<Resubmission>,
     passed_on: watch::Sender<u64>,
 }
 
-/// What one command has left over.
+/// The envelopes of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Envelopes {
     channel: ChannelId,
@@ -51,7 +52,7 @@ struct Envelopes {
 }
 
 #[derive(Debug)]
-struct LeftOver {
+struct Resubmission {
     what: Envelopes,
     _room: OwnedSemaphorePermit,
 }
@@ -75,10 +76,10 @@ pub trait Destinations: Send + Sync {
 
 /// Both ends for one group.
 #[must_use]
-pub fn left_overs() -> (Resubmissions, ResubmissionQueue) {
+pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
     let (sender, passed_on) = watch::channel(0);
-    let room = Arc::new(Semaphore::new(LEFT_OVER_BYTES_MAX));
+    let room = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
     (
         Resubmissions { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
         ResubmissionQueue { waiting, passed_on: sender },
@@ -86,19 +87,19 @@ pub fn left_overs() -> (Resubmissions, ResubmissionQueue) {
 }
 
 impl Resubmissions {
-    /// Takes envelopes, in their order. What is beyond the bound is not passed on by this node before it starts again; the
-    /// others do it meanwhile.
+    /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart; the others do it
+    /// meanwhile.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
         let bytes: usize = envelopes.iter().map(Bytes::len).sum();
-        let bytes = u32::try_from(bytes.clamp(1, LEFT_OVER_BYTES_MAX)).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX);
         match Arc::clone(&self.room).try_acquire_many_owned(bytes) {
             Ok(room) => {
                 let what = Envelopes { channel, sequence, envelopes };
-                drop(self.queue.send(LeftOver { what, _room: room }));
+                drop(self.queue.send(Resubmission { what, _room: room }));
             }
             Err(_) => {
-                // What comes later must not be counted in its place.
+                // Later envelopes must not be counted in place of these.
                 self.room.close();
                 tracing::error!(%channel, envelopes = envelopes.len(),
                     "too much was left over by a channel that moved: this node does not pass it on before it starts again");
@@ -126,21 +127,21 @@ impl Resubmissions {
     }
 }
 
-/// Passes on what `group` leaves over, until the group ends. What that takes long for waits on the disk.
+/// Resubmits the envelopes of `group` until it ends. Those that take long are spooled to disk.
 pub async fn pass_on(
     queue: ResubmissionQueue,
     group: GroupId,
     destinations: Arc<impl Destinations + 'static>,
-    kept: Arc<Kept>,
+    spool: Arc<Spool>,
 ) {
     let ResubmissionQueue { mut waiting, passed_on } = queue;
     let (mut under_way, mut has_ended) = (FuturesOrdered::new(), false);
-    let mut behind = std::pin::pin!(pass_on_kept(group, &*destinations, &kept));
+    let mut behind = std::pin::pin!(resubmit_spooled(group, &*destinations, &spool));
     while !(has_ended && under_way.is_empty()) {
         tokio::select! {
             Some(()) = under_way.next(), if !under_way.is_empty() => passed_on.send_modify(|count| *count += 1),
-            left_over = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match left_over {
-                Some(left_over) => under_way.push_back(pass_on_or_keep(left_over, group, &*destinations, &kept)),
+            resubmission = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match resubmission {
+                Some(resubmission) => under_way.push_back(resubmit_or_spool(resubmission, group, &*destinations, &spool)),
                 None => has_ended = true,
             },
             () = &mut behind => {}
@@ -148,18 +149,23 @@ pub async fn pass_on(
     }
 }
 
-async fn pass_on_or_keep(left_over: LeftOver, group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
-    let LeftOver { what, _room } = left_over;
-    let mut passing = Passing::new(what);
-    // What comes behind something that waits has no better prospects.
-    let mut is_hopeful = !kept.waiting().contains_key(&passing.what.channel);
+async fn resubmit_or_spool(
+    resubmission: Resubmission,
+    group: GroupId,
+    destinations: &impl Destinations,
+    spool: &Arc<Spool>,
+) {
+    let Resubmission { what, _room } = resubmission;
+    let mut attempt = Attempt::new(what);
+    // If earlier envelopes of the channel are spooled, these would fail too.
+    let mut is_hopeful = !spool.waiting().contains_key(&attempt.what.channel);
     loop {
-        if is_hopeful && passing.pass_on(kept.after, group, destinations).await {
+        if is_hopeful && attempt.pass_on(spool.after, group, destinations).await {
             return;
         }
         is_hopeful = true;
-        let (on_disk, keeping) = (Arc::clone(kept), passing.what.clone());
-        let Envelopes { channel, envelopes, .. } = &passing.what;
+        let (on_disk, keeping) = (Arc::clone(spool), attempt.what.clone());
+        let Envelopes { channel, envelopes, .. } = &attempt.what;
         match tokio::task::spawn_blocking(move || on_disk.keep(&keeping)).await {
             Ok(Ok(true)) => {
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
@@ -172,20 +178,20 @@ async fn pass_on_or_keep(left_over: LeftOver, group: GroupId, destinations: &imp
     }
 }
 
-/// Passes on what is on the disk. Never ends.
-async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &Arc<Kept>) {
-    // Of each channel that does not get on, what is left of its first file; the other channels are not to wait for it.
+/// Resubmits what is spooled. Never ends.
+async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
+    // For each stuck channel, the rest of its first file. The other channels must not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
     loop {
-        let Some((number, channel)) = kept.oldest(&stuck) else {
-            tokio::time::sleep(kept.after).await;
+        let Some((number, channel)) = spool.oldest(&stuck) else {
+            tokio::time::sleep(spool.after).await;
             stuck.clear();
             continue;
         };
-        let mut passing = match begun.remove(&number) {
-            Some(passing) => passing,
-            None => match on_disk(kept, move |kept| kept.read(number)).await {
-                Ok(Some(what)) => Passing::new(what),
+        let mut attempt = match begun.remove(&number) {
+            Some(attempt) => attempt,
+            None => match on_disk(spool, move |spool| spool.read(number)).await {
+                Ok(Some(what)) => Attempt::new(what),
                 Ok(None) => {
                     stuck.insert(channel);
                     continue;
@@ -197,11 +203,11 @@ async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &A
                 }
             },
         };
-        let is_passed_on = passing.pass_on(kept.after, group, destinations).await;
+        let is_passed_on = attempt.pass_on(spool.after, group, destinations).await;
         if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
-            begun.insert(number, passing);
+            begun.insert(number, attempt);
             stuck.insert(channel);
-        } else if let Err(error) = on_disk(kept, move |kept| kept.remove(number)).await {
+        } else if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             stuck.insert(channel);
         }
@@ -209,26 +215,26 @@ async fn pass_on_kept(group: GroupId, destinations: &impl Destinations, kept: &A
 }
 
 async fn on_disk<T: Default + Send + 'static>(
-    kept: &Arc<Kept>,
-    work: impl FnOnce(&Kept) -> Result<T, DiskError> + Send + 'static,
+    spool: &Arc<Spool>,
+    work: impl FnOnce(&Spool) -> Result<T, DiskError> + Send + 'static,
 ) -> Result<T, DiskError> {
-    let kept = Arc::clone(kept);
-    tokio::task::spawn_blocking(move || work(&kept)).await.unwrap_or_else(|_| Ok(T::default()))
+    let spool = Arc::clone(spool);
+    tokio::task::spawn_blocking(move || work(&spool)).await.unwrap_or_else(|_| Ok(T::default()))
 }
 
 /// Something on its way to the new group.
-struct Passing {
+struct Attempt {
     what: Envelopes,
-    /// Nobody has looked yet whether the others have passed it on.
+    /// Not yet checked against what the others have resubmitted.
     is_new: bool,
 }
 
-impl Passing {
+impl Attempt {
     const fn new(what: Envelopes) -> Self {
         Self { what, is_new: true }
     }
 
-    /// Goes on for so long at most, but for the look into the chain, which takes as long as it takes. Says whether nothing is left to do.
+    /// Tries for at most `limit`, not counting the search of the chain. Returns whether nothing is left to do.
     async fn pass_on(&mut self, limit: Duration, group: GroupId, destinations: &impl Destinations) -> bool {
         let Envelopes { channel, sequence, envelopes } = &mut self.what;
         let mut until = Instant::now() + limit;
@@ -239,7 +245,7 @@ impl Passing {
                 Err(_) => return false,
             };
             if self.is_new {
-                // Others passed it on long ago if this node was away, or starts once more.
+                // If this node was away or has restarted, others resubmitted them long ago.
                 *envelopes = destinations.not_ordered(channel, group, std::mem::take(envelopes)).await;
                 self.is_new = false;
                 until = Instant::now() + limit;
@@ -282,18 +288,19 @@ async fn submit_all(way: &dyn Submit, channel: &ChannelId, sequence: u64, envelo
     again
 }
 
-/// Bytes of envelopes that may be waiting to be passed on.
-const LEFT_OVER_BYTES_MAX: usize = 256 << 20;
+/// Bytes of envelopes that may wait for resubmission.
+const QUEUED_BYTES_MAX: usize = 256 << 20;
 
-/// Commands whose envelopes are passed on side by side.
+/// Commands whose envelopes are resubmitted concurrently.
 const AT_ONCE_MAX: usize = 16;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a new group may take before what was left over waits on the disk, and how often it is tried from there.
+/// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
 pub const KEPT_AFTER: Duration = Duration::from_secs(10);
 
-/// How long something is kept of a channel that this node does not order: it may do so again, and the others pass it on meanwhile.
+/// How long the spool keeps envelopes of a channel that this node does not order. It may order the channel again, and
+/// the others resubmit them meanwhile.
 const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
@@ -348,23 +355,23 @@ mod tests {
         }
     }
 
-    fn kept(disk: &MemDisk, after: Duration) -> Arc<Kept> {
-        Arc::new(Kept::open(Arc::new(disk.clone()), after).unwrap())
+    fn spool(disk: &MemDisk, after: Duration) -> Arc<Spool> {
+        Arc::new(Spool::open(Arc::new(disk.clone()), after).unwrap())
     }
 
     #[tokio::test]
     async fn everything_is_passed_on_and_only_then_a_checkpoint_may_pass() {
-        let (left_overs, queue) = left_overs();
+        let (resubmissions, queue) = resubmissions();
         let envelope = |number: u8| Bytes::copy_from_slice(&[number]);
-        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![envelope(1), envelope(2)]);
-        left_overs.take(ChannelId::new("not-ours").unwrap(), 0, vec![envelope(3)]);
-        left_overs.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
-        assert_eq!(left_overs.taken(), 3);
+        resubmissions.take(ChannelId::new("ch").unwrap(), 0, vec![envelope(1), envelope(2)]);
+        resubmissions.take(ChannelId::new("not-ours").unwrap(), 0, vec![envelope(3)]);
+        resubmissions.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
+        assert_eq!(resubmissions.taken(), 3);
         let elsewhere = Elsewhere::default();
-        let waiting = tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(1)).await;
+        let waiting = tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(1)).await;
         assert!(waiting.is_err());
-        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), kept(&MemDisk::default(), KEPT_AFTER)));
-        left_overs.are_passed_on(3).await;
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), KEPT_AFTER)));
+        resubmissions.are_passed_on(3).await;
         let mut taken = elsewhere.0.lock().unwrap().1.clone();
         taken.sort();
         assert_eq!(taken, [envelope(1), envelope(2), envelope(4)]);
@@ -372,42 +379,42 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_beyond_the_bound_holds_back_checkpoints_until_the_node_starts_again() {
-        let (left_overs, queue) = left_overs();
+        let (resubmissions, queue) = resubmissions();
         let channel = ChannelId::new("ch").unwrap();
-        let all = vec![0; LEFT_OVER_BYTES_MAX].into();
-        left_overs.take(channel.clone(), 0, vec![all]);
-        left_overs.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
-        left_overs.take(channel, 0, vec![Bytes::from_static(b"and more")]);
+        let all = vec![0; QUEUED_BYTES_MAX].into();
+        resubmissions.take(channel.clone(), 0, vec![all]);
+        resubmissions.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
+        resubmissions.take(channel, 0, vec![Bytes::from_static(b"and more")]);
         tokio::spawn(pass_on(
             queue,
             GroupId([1; 32]),
             Map::to(&Elsewhere::default()),
-            kept(&MemDisk::default(), KEPT_AFTER),
+            spool(&MemDisk::default(), KEPT_AFTER),
         ));
-        left_overs.are_passed_on(1).await;
-        assert!(tokio::time::timeout(Duration::from_millis(20), left_overs.are_passed_on(2)).await.is_err());
+        resubmissions.are_passed_on(1).await;
+        assert!(tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(2)).await.is_err());
     }
     #[tokio::test]
     async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_a_loss_of_power() {
         let (disk, elsewhere, channel) = (MemDisk::default(), Elsewhere::default(), ChannelId::new("ch").unwrap());
         let envelopes: Vec<Bytes> = (0..3).map(|number: u8| Bytes::copy_from_slice(&[number])).collect();
         let never = watch::Sender::new(false);
-        let (first, queue) = left_overs();
+        let (first, queue) = resubmissions();
         first.take(channel.clone(), 7, envelopes[..2].to_vec());
         first.take(channel.clone(), 7, envelopes[2..].to_vec());
-        let passing =
-            pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), kept(&disk, SOON));
-        let passing = tokio::spawn(passing);
+        let attempt =
+            pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), spool(&disk, SOON));
+        let attempt = tokio::spawn(attempt);
         tokio::time::timeout(Duration::from_secs(10), first.are_passed_on(2)).await.unwrap();
-        passing.abort();
+        attempt.abort();
         assert!(elsewhere.0.lock().unwrap().1.is_empty());
 
         disk.crash();
-        let kept = kept(&disk, SOON);
-        assert_eq!(kept.waiting(), [(channel, 2)].into());
-        let (_second, queue) = left_overs();
-        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&kept)));
-        while !kept.waiting().is_empty() {
+        let spool = spool(&disk, SOON);
+        assert_eq!(spool.waiting(), [(channel, 2)].into());
+        let (_second, queue) = resubmissions();
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        while !spool.waiting().is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         // The group leaves out what comes twice.

@@ -1,4 +1,4 @@
-//! What the members of a group have said about levels ([`blockcutter::level`]): which they can execute, and to which their operators consent.
+//! The levels ([`blockcutter::level`]) that the members of a group have announced.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
-/// What one member says.
+/// One member's announcement: which levels it can execute, and to which its operator consents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LevelNotice {
     /// The last level that its release can execute.
@@ -26,7 +26,7 @@ pub(crate) struct LevelNotice {
 }
 
 impl LevelNotice {
-    /// Of a member whose operator has set the first level, and that has inherited the second.
+    /// The notice of a member whose operator has configured `set`, and that has inherited `inherited`.
     pub(crate) fn inheriting(
         group: GroupId,
         me: ReplicaId,
@@ -55,7 +55,8 @@ impl LevelNotice {
         writer.finish()
     }
 
-    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are passed over. Keeps nothing of the frame's memory.
+    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are ignored. Keeps
+    /// nothing of the frame's memory.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let highest = Level(reader.u16()?);
@@ -69,7 +70,7 @@ impl LevelNotice {
     }
 }
 
-/// The last word of each member. None of one that was never linked, or runs the first release.
+/// The latest notice of each member. None for one that was never linked or runs the first release.
 #[derive(Debug)]
 pub(crate) struct Levels {
     members: Members,
@@ -90,8 +91,8 @@ impl Levels {
         &self.members
     }
 
-    /// Notes what a member says, without the consents that it has not signed.
-    pub(crate) fn hear(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
+    /// Records a member's notice, without the consents whose signatures do not verify.
+    pub(crate) fn record(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
         if let Some(LevelNotice { highest, consents, .. }) = &mut notice {
             let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
             consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
@@ -105,8 +106,8 @@ impl Levels {
         self.notices().get(member.index())?.clone()
     }
 
-    /// Notes which release a member runs, or that nobody knows any more.
-    pub(crate) fn hear_release(&self, member: ReplicaId, notice: Option<Notice>) {
+    /// Records which release a member runs, or that this is unknown again.
+    pub(crate) fn record_release(&self, member: ReplicaId, notice: Option<Notice>) {
         let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
         releases.remove(&member);
         releases.extend(notice.map(|notice| (member, notice)));
@@ -130,9 +131,9 @@ impl Levels {
     /// Reads such a frame. Returns a number that must be equal at both members and is not.
     pub(super) fn on_notice(&self, me: ReplicaId, from: ReplicaId, frame: Frame) -> Result<Option<String>, CodecError> {
         match frame.kind {
-            LEVEL_NOTICE => self.hear(from, Some(LevelNotice::decode(frame.payload)?)),
+            LEVEL_NOTICE => self.record(from, Some(LevelNotice::decode(frame.payload)?)),
             RELEASE_NOTICE => {
-                self.hear_release(from, Some(Notice::decode(frame.payload)?));
+                self.record_release(from, Some(Notice::decode(frame.payload)?));
                 return Ok(self.difference(me, from));
             }
             _ => {}
@@ -179,17 +180,20 @@ mod tests {
     fn a_level_is_asked_for_and_taken_only_with_the_consent_of_every_member() {
         let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
         let levels = Levels::new(GROUP, pins);
-        let hear = |member, group, level, key: u16| {
+        let record = |member, group, level, key: u16| {
             let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]);
-            levels.hear(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
+            levels.record(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
             levels.raise(Level::FIRST)
         };
-        (0..3).for_each(|member| assert_eq!(hear(member, GROUP, 2, member), None));
-        assert_eq!([hear(3, GROUP, 1, 3), hear(3, GROUP, 2, 0), hear(3, GroupId([8; 32]), 2, 3)], [None, None, None]);
-        let Some(Command::RaiseLevel { level, consents }) = hear(3, GROUP, 2, 3) else { panic!("all consent") };
+        (0..3).for_each(|member| assert_eq!(record(member, GROUP, 2, member), None));
+        assert_eq!(
+            [record(3, GROUP, 1, 3), record(3, GROUP, 2, 0), record(3, GroupId([8; 32]), 2, 3)],
+            [None, None, None]
+        );
+        let Some(Command::RaiseLevel { level, consents }) = record(3, GROUP, 2, 3) else { panic!("all consent") };
         assert_eq!(levels.raise(level), None);
 
-        let judge = |level, of: &[usize]| {
+        let verify = |level, of: &[usize]| {
             let consents = of.iter().map(|member| consents[*member].clone()).collect();
             let body = command::encode(&[Command::RaiseLevel { level, consents }]);
             Rules::default().judge(
@@ -199,9 +203,9 @@ mod tests {
                 Verification::Frontends,
             )
         };
-        assert_eq!(judge(level, &[0, 1, 2, 3]), Ok(()));
+        assert_eq!(verify(level, &[0, 1, 2, 3]), Ok(()));
         for (level, of) in [(level, &[0, 1, 2][..]), (level, &[0, 1, 2, 2]), (level, &[]), (Level(3), &[0, 1, 2, 3])] {
-            assert_eq!(judge(level, of), Err(CommandReject::Consents.into()));
+            assert_eq!(verify(level, of), Err(CommandReject::Consents.into()));
         }
     }
 

@@ -1,13 +1,13 @@
-//! A small HTTP/1.1 server: the channel participation API and the operations endpoint are served by it (contract 5 and 6).
+//! A small HTTP/1.1 server for the channel participation API and the operations endpoint.
 //!
-//! It knows nothing of what is served: an [`axum::Router`] answers, and finds in each request who asks ([`Visitor`]). What
-//! it sees to is that nobody can use up the node by connecting to it: connections are bounded in number, a request must
-//! arrive within [`HttpLimits::read_time_max`], and its answer must be taken within [`HttpLimits::write_time_max`].
+//! An [`axum::Router`] answers the requests, and finds the client in each ([`Visitor`]). The server keeps clients from
+//! exhausting the node: connections are bounded in number, a request must arrive within [`HttpLimits::read_time_max`],
+//! and its answer must be read within [`HttpLimits::write_time_max`].
 
 mod body;
+mod client_auth;
 mod connection;
 mod tls;
-mod visitor;
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,15 +24,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::body::{BodyError, read_body};
+pub use self::client_auth::{Visitor, require_certificate};
 pub use self::tls::HttpTls;
-pub use self::visitor::{Visitor, require_certificate};
 
 /// Bounds of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// Connections that may be open at once; who comes then waits.
+    /// Connections that may be open at once. Further clients wait.
     pub connections_max: usize,
-    /// How long the head of a request may take to arrive, or the next request on a connection that stands.
+    /// How long the head of a request may take to arrive, or the next request on an open connection.
     pub read_time_max: Duration,
     /// How long a request may take from its head to the end of its answer.
     pub write_time_max: Duration,
@@ -51,7 +51,7 @@ impl Default for HttpLimits {
     }
 }
 
-/// How long a request may take to arrive (contract 5).
+/// How long a request may take to arrive (docs/fabric-contract.md#participation-api).
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Why a server cannot start.
@@ -62,7 +62,7 @@ pub enum HttpServerError {
     Listen {
         /// As it was written.
         address: String,
-        /// Why not.
+        /// The system's error.
         source: io::Error,
     },
     /// Its certificates.
@@ -78,7 +78,7 @@ pub struct HttpServer {
     tls: Option<Arc<rustls::ServerConfig>>,
 }
 
-/// A server at work. Dropping it does not end it; cancelling the token it was started with does.
+/// A running server. Dropping it does not end it; cancelling the token it was started with does.
 #[derive(Debug)]
 pub struct HttpHandle {
     address: SocketAddr,
@@ -86,7 +86,8 @@ pub struct HttpHandle {
 }
 
 impl HttpServer {
-    /// Takes the address, `host:port`. The host may be a name; without one, as in `:9443`, it is every address of the machine.
+    /// Takes the address, `host:port`. The host may be a name; without one, as in `:9443`, it is every address of the
+    /// machine.
     ///
     /// # Errors
     /// [`HttpServerError`].
@@ -154,7 +155,7 @@ async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     loop {
         match descriptors::admit(tcp.accept().await) {
             Ok((stream, peer)) => return Some((slot, stream, peer)),
-            // It died in the queue, which concerns nobody.
+            // The connection was aborted in the backlog, which is harmless.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept HTTP connections");
@@ -164,5 +165,5 @@ async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     }
 }
 
-/// Without file descriptors the only cure is time.
+/// Only waiting helps when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! From the bytes of a request to the replica: what every node looks at before it holds anything.
+//! The checks of a request on its way from a session to the replica.
 
 use std::sync::Arc;
 
@@ -24,23 +24,23 @@ pub(super) struct Sender {
 }
 
 impl SessionHost {
-    /// Checks a request in the pool and hands it to the replica. On a disk with hardly any room left there is none for what frontends
-    /// elsewhere send: they send it again, and to the other nodes as well.
+    /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
+    /// frontends are dropped; they send them again, and to the other nodes too.
     pub(super) async fn take(&self, room: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
         let has_room = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
         if !sender.is_ours && !self.channels.list().values().all(has_room) {
             return Ok(());
         }
-        let (keyring, group, judge) = (Arc::clone(&self.keyring), self.view.group(), self.judge.clone());
-        let check = move || Stage::Decode.within(|| check(bytes, sender, group, &keyring, &judge));
+        let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
+        let check = move || Stage::Decode.within(|| check(bytes, sender, group, &keyring, &validator));
         let checked = room.run(check).await;
         let request = checked.ok_or(NotTaken::Panicked)??;
         drop(self.inbox.send(Event::Request(request)).await);
         Ok(())
     }
 
-    /// The same once a configuration is in force that is not yet, if that is soon and there is room to wait in. A correct
-    /// frontend sends again what was not taken.
+    /// The same for a request that names a future configuration, if that comes soon and there is room to wait. A
+    /// correct frontend resends what was dropped.
     pub(super) async fn take_in_time(
         &self,
         work: &ClientWork,
@@ -50,7 +50,7 @@ impl SessionHost {
         (channel, sequence): (ChannelId, u64),
     ) {
         let Some(_place) = waiting.enter(bytes.len()) else { return };
-        if !self.judge.wait_for(&channel, sequence).await {
+        if !self.validator.wait_for(&channel, sequence).await {
             return tracing::debug!(frontend = %sender.frontend, %channel, sequence, "a frontend names a configuration that does not come");
         }
         let Some(room) = work.room(bytes.len()).await else { return };
@@ -80,14 +80,14 @@ pub(super) enum NotTaken {
     Panicked,
 }
 
-/// What every node checks of a request before its replica hears of it: the seal, that it is the frontend's own, its form,
+/// What every node checks of a request before its replica sees it: the seal, that it is the frontend's own, its form,
 /// and whether the configuration that it names permits what it holds.
 fn check(
     bytes: Bytes,
     Sender { frontend, is_ours }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
-    judge: &BodyValidator,
+    validator: &BodyValidator,
 ) -> Result<Sealed<Request>, NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
@@ -96,11 +96,11 @@ fn check(
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
     }
-    if is_ours { judge.judge_verified(body, id.client) } else { judge.judge(body, id.client) }?;
+    if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_body(body, id.client) }?;
     Ok(request)
 }
 
-/// The frontend in our own process seals with its own key, over memory that nobody else writes to.
+/// The frontend in our own process seals with its own key, over memory that only this process writes to.
 struct OurFrontend(FrontendId);
 
 impl Keyring for OurFrontend {

@@ -1,5 +1,4 @@
-//! Pushing signed blocks to a frontend, as fast as it takes them: what is decided, in order; and beside it what is tentative,
-//! as it comes.
+//! Pushes signed blocks to a frontend at its pace: decided ones in order, tentative ones as they come.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,12 +31,12 @@ pub(super) struct Pusher {
     pub(super) joined: Arc<JoinedChannel>,
     pub(super) pushes: mpsc::Sender<Bytes>,
     /// Header hashes of the blocks whose bodies went out before they were decided, by number.
-    pub(super) foretold: Arc<Mutex<BTreeMap<u64, [u8; 32]>>>,
+    pub(super) sent_early: Arc<Mutex<BTreeMap<u64, [u8; 32]>>>,
 }
 
 impl Pusher {
-    /// Pushes from the moment that the frontend may have something of the channel. Ends when there is nothing more to push, or when it may have
-    /// nothing any more, and says why not then.
+    /// Pushes once the frontend may read the channel. Ends when nothing is left to push, or with the reason when the
+    /// frontend loses that right.
     pub(super) async fn run_while_permitted(&self, from: u64, until: watch::Receiver<u64>) -> Option<NoRight> {
         self.reader.gains(&self.joined).await;
         tokio::select! {
@@ -62,8 +61,8 @@ impl Pusher {
         }
     }
 
-    /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing here is
-    /// late: whatever is left out comes again as soon as it is decided.
+    /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing
+    /// here is late: whatever is left out comes again as soon as it is decided.
     async fn run_tentative(&self, from: u64, until: watch::Receiver<u64>) {
         let mut changes = self.joined.served.tentative().watch();
         let mut pushed: BTreeMap<u64, (Regency, [u8; 32])> = BTreeMap::new();
@@ -81,7 +80,7 @@ impl Pusher {
                 }
                 let with_body = self.is_our_turn(number);
                 if with_body {
-                    self.foretold().insert(number, block.header_hash);
+                    self.sent_early().insert(number, block.header_hash);
                 }
                 let Some(push) = self.tentative_push(&block, with_body) else { continue };
                 if self.pushes.send(ToFrontend::Push(push).encode()).await.is_err() {
@@ -118,7 +117,7 @@ impl Pusher {
         matches!(self.reader.right(&self.joined), Ok(Right::Consenter | Right::Frontend))
     }
 
-    /// May this block, which is stored, leave? Then says whether its body may.
+    /// `None` if this stored block may not be sent; otherwise whether its body may be.
     async fn permits_body(&self, number: u64) -> Option<bool> {
         let right = self.reader.right(&self.joined).ok()?;
         if right != Right::FormerMember {
@@ -134,8 +133,8 @@ impl Pusher {
         self.bodies == Bodies::Pushed && body_source(self.frontend, number, &self.host.view) == self.host.me
     }
 
-    fn foretold(&self) -> MutexGuard<'_, BTreeMap<u64, [u8; 32]>> {
-        self.foretold.lock().unwrap_or_else(PoisonError::into_inner)
+    fn sent_early(&self) -> MutexGuard<'_, BTreeMap<u64, [u8; 32]>> {
+        self.sent_early.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn tentative_push(&self, block: &TentativeBlock, with_body: bool) -> Option<Push> {
@@ -154,17 +153,17 @@ impl Pusher {
     /// The body goes along if it is our turn and it has not gone out before.
     async fn push_decided(&self, number: u64) -> bool {
         let mut with_body = self.is_our_turn(number);
-        if with_body && let Some(foretold) = self.take_foretold(number) {
+        if with_body && let Some(sent_early) = self.take_sent_early(number) {
             let stored = self.joined.ledger.read(number).ok().flatten();
-            with_body = stored.is_none_or(|block| block.header.hash() != foretold);
+            with_body = stored.is_none_or(|block| block.header.hash() != sent_early);
         }
         self.push(number, with_body).await
     }
 
-    fn take_foretold(&self, number: u64) -> Option<[u8; 32]> {
-        let mut foretold = self.foretold();
-        let later = foretold.split_off(&number.saturating_add(1));
-        std::mem::replace(&mut *foretold, later).remove(&number)
+    fn take_sent_early(&self, number: u64) -> Option<[u8; 32]> {
+        let mut sent_early = self.sent_early();
+        let later = sent_early.split_off(&number.saturating_add(1));
+        std::mem::replace(&mut *sent_early, later).remove(&number)
     }
 
     /// Says whether the frontend is still there and the block was.
@@ -198,10 +197,11 @@ impl Pusher {
         })
     }
 
-    /// The signature that the block was stored with, over this value. Blocks that others have made may lack it: those are signed now.
+    /// The signature that the block was stored with, over this value. Blocks that others have made may lack it: those
+    /// are signed now.
     ///
-    /// Never in the pool that checks what clients send. A block is often certified before its turn comes here; if it then waited
-    /// behind everything that an overloaded node has to check, so would the next one, and frontends fell behind for minutes.
+    /// This never uses the verify pool. A block is often certified before its turn comes here. If it then waited behind
+    /// the requests of an overloaded node, so would the next one, and frontends would fall minutes behind.
     async fn own_signature(&self, block: &Arc<StoredBlock>, value: Bytes) -> Option<MetadataSignature> {
         let (signer, style) = (&self.host.signer, self.joined.style);
         let stored = signatures_of(block.appended_metadata()).filter(|slot| slot.value == value);
@@ -231,12 +231,13 @@ mod tests {
     use crate::channels::catch_up::tests::world::{World, channel};
     use crate::sessions::Caller;
 
-    /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its signer.
+    /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
+    /// signer.
     async fn pushed(world: &World, replica: u16, ledger: &Arc<Ledger>, number: u64) -> (Bytes, u32) {
         let host = world.host(replica, ledger);
         let (pushes, mut queue) = mpsc::channel(1);
         let joined = host.channels.get(&channel()).unwrap();
-        let (frontend, foretold) = (FrontendId([0; 32]), Arc::default());
+        let (frontend, sent_early) = (FrontendId([0; 32]), Arc::default());
         let bodies = Bodies::SharedLedger;
         // What clients sent keeps the thread that checks it busy, for longer than this test takes.
         let (done, working) = std::sync::mpsc::channel::<()>();
@@ -245,7 +246,7 @@ mod tests {
         tokio::task::yield_now().await;
 
         let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
-        let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, foretold };
+        let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early };
         let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_decided(number));
         assert!(pushing.await.expect("no block waits for what clients send"));
         drop(done);

@@ -1,19 +1,21 @@
-//! Who may read what of the channels of a group: the one rule for subscriptions, single blocks and connections that read blocks.
+//! The one access rule for subscriptions, single blocks and block readers.
 //!
-//! The newest configuration of the channel at this node decides, whichever group the caller names and since when it is connected:
+//! The channel's newest configuration at this node decides, whichever group the caller names and whenever it connected:
 //!
 //! | the configuration names | what the caller may have |
 //! |---|---|
 //! | the caller as a consenter | everything |
 //! | an orderer organisation whose TLS authority issued the caller's certificate | what frontends are sent |
-//! | neither, and the caller is a member of this group, which has ordered the channel before | this node's signatures for the blocks of the group, without their bodies |
+//! | neither, but the caller is a member of this group | our signatures of the group's blocks, without bodies |
 //! | neither | nothing |
 //!
-//! The third line is for a consenter that is removed. It has ordered these blocks with us, the one that removed it included, and knows what is in them. It
-//! needs our signatures to certify that one, and so to leave the group in good order, however late it comes.
+//! The third row is for a removed consenter. It ordered these blocks with us, including the one that removed it, and
+//! knows their content. It needs our signatures to certify that block and leave the group cleanly, however late it
+//! comes.
 //!
-//! A member is known by its TLS key when it connects, and by its pinned key from then on: a new TLS key ends no connection that stands. A group at rest
-//! remembers TLS keys that were replaced since; whoever connects with one of them is no consenter for it.
+//! A member is identified by its TLS key when it connects, and by its pinned key from then on, so a new TLS key ends no
+//! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not
+//! count as a consenter.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -50,15 +52,15 @@ pub(crate) struct NoRight {
     sequence: u64,
 }
 
-/// Whoever is at the other end of a connection.
+/// The caller at the other end of a connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
     who: Who,
-    /// What was judged holds until the channel has another configuration.
-    judged: Mutex<BTreeMap<ChannelId, Judged>>,
+    /// A result is valid until the channel's configuration changes.
+    cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
 }
 
-type Judged = (Arc<ChannelConfig>, Result<Right, NoRight>);
+type CachedRight = (Arc<ChannelConfig>, Result<Right, NoRight>);
 
 #[derive(Debug)]
 enum Who {
@@ -77,7 +79,7 @@ enum Who {
 }
 
 impl Reader {
-    /// Whoever calls this group.
+    /// Identifies a caller of this group.
     ///
     /// # Errors
     /// The certificate has no key that could be read.
@@ -93,7 +95,7 @@ impl Reader {
                 Who::Other { key, certificate, member, was_named }
             }
         };
-        Ok(Self { who, judged: Mutex::default() })
+        Ok(Self { who, cached: Mutex::default() })
     }
 
     /// Is it our own process?
@@ -112,28 +114,28 @@ impl Reader {
     /// Nothing, and why.
     pub(crate) fn right(&self, channel: &JoinedChannel) -> Result<Right, NoRight> {
         let config = channel.newest_config();
-        let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((by, right)) = judged.get(config.channel_id())
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((by, right)) = cached.get(config.channel_id())
             && Arc::ptr_eq(by, &config)
         {
             return right.clone();
         }
-        let right = self.who.judge(&config);
-        judged.insert(config.channel_id().clone(), (config, right.clone()));
+        let right = self.who.right_under(&config);
+        cached.insert(config.channel_id().clone(), (config, right.clone()));
         right
     }
 
     /// Waits until it may have something of this channel.
     pub(crate) async fn gains(&self, channel: &JoinedChannel) {
-        self.judged_until(channel, |right| right.as_ref().ok().copied()).await;
+        self.wait_for_right(channel, |right| right.as_ref().ok().copied()).await;
     }
 
     /// Waits until it may have nothing of this channel any more.
     pub(crate) async fn loses(&self, channel: &JoinedChannel) -> NoRight {
-        self.judged_until(channel, |right| right.clone().err()).await
+        self.wait_for_right(channel, |right| right.clone().err()).await
     }
 
-    async fn judged_until<T>(
+    async fn wait_for_right<T>(
         &self,
         channel: &JoinedChannel,
         is_reached: impl Fn(&Result<Right, NoRight>) -> Option<T>,
@@ -144,15 +146,15 @@ impl Reader {
             if let Some(reached) = is_reached(&self.right(channel)) {
                 return reached;
             }
-            // The sender lives in the channel, so waiting cannot fail.
+            // The channel owns the sender, so the wait cannot fail.
             let _ = sequences.changed().await;
         }
     }
 }
 
 impl Who {
-    /// The rule.
-    fn judge(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
+    /// The rule in the table above.
+    fn right_under(&self, config: &ChannelConfig) -> Result<Right, NoRight> {
         let Self::Other { key, certificate, member, was_named } = self else { return Ok(Right::Consenter) };
         let is_caller = |consenter: &Consenter| {
             (*was_named && member.as_ref() == Some(consenter.pinned_key())) || has_tls_key(consenter, key)
@@ -178,16 +180,17 @@ fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
 }
 
 impl SessionHost {
-    /// May this caller have a session with the group? Members may, for as long as there is the group, and whoever may read one of its channels.
+    /// May this caller have a session with the group? Members always may, and so may any caller that may read one of
+    /// its channels.
     ///
     /// # Errors
     /// Why not, for the caller.
     pub(super) fn check_session(&self, reader: &Reader) -> Result<(), String> {
         let configs = self.newest_configs();
-        if reader.is_member() || configs.iter().any(|config| reader.who.judge(config).is_ok()) {
+        if reader.is_member() || configs.iter().any(|config| reader.who.right_under(config).is_ok()) {
             return Ok(());
         }
-        let why = configs.iter().find_map(|config| reader.who.judge(config).err());
+        let why = configs.iter().find_map(|config| reader.who.right_under(config).err());
         Err(why.map_or_else(|| "this ordering group has no channel here".to_owned(), |why| why.to_string()))
     }
 
@@ -204,10 +207,10 @@ impl SessionHost {
         }
     }
 
-    /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other groups counts, too: a channel that
-    /// has moved is configured there.
+    /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other
+    /// groups counts, too: a channel that has moved is configured there.
     pub(crate) async fn follow_configurations(&self) {
-        let (mut in_force, mut joined) = (self.judge.configurations(), self.channels.watch());
+        let (mut in_force, mut joined) = (self.validator.configurations(), self.channels.watch());
         loop {
             in_force.mark_unchanged();
             joined.mark_unchanged();
@@ -235,13 +238,14 @@ impl SessionHost {
 
     /// The newest configuration of each channel of the group, joined here or not.
     fn newest_configs(&self) -> Vec<Arc<ChannelConfig>> {
-        let (joined, ordered) = (self.channels.list(), Arc::clone(&self.judge.configurations().borrow()));
+        let (joined, ordered) = (self.channels.list(), Arc::clone(&self.validator.configurations().borrow()));
         let not_joined = ordered.iter().filter(|(id, _)| !joined.contains_key(*id));
         let not_joined = not_joined.map(|(_, config)| Arc::clone(config));
         joined.values().map(|channel| channel.newest_config()).chain(not_joined).collect()
     }
 
-    /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the group.
+    /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the
+    /// group.
     fn member_of_key(&self, key: &Spki) -> Option<&Consenter> {
         let is_theirs = |contact: &Contact| contact.client_key == *key || contact.server_key == *key;
         let mut replicas = self.view.replicas();

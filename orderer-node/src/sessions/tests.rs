@@ -1,4 +1,4 @@
-//! Who reads what, over real connections: sessions of frontends and connections that read blocks.
+//! Tests of read access over real connections, for frontends and for block readers.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
@@ -42,8 +42,8 @@ impl Node {
         let (frontend, mut accepted) = acceptor(16);
         let config = tls::server_config(&identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let doors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
-        let listener = listener.start(Security::Tls(config), doors, ListenerLimits::default());
+        let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
+        let listener = listener.start(Security::Tls(config), acceptors, ListenerLimits::default());
         let (hosts, following) = ([Arc::clone(&host)], Arc::clone(&host));
         tokio::spawn(async move { following.follow_configurations().await });
         tokio::spawn(async move {
@@ -70,7 +70,7 @@ impl Node {
     async fn greet(&self, caller: &TlsIdentity) -> Connection {
         let group = self.host.view.group();
         let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
-        let terms = Box::new(self.host.terms.clone());
+        let terms = Box::new(self.host.parameters.clone());
         self.dial(caller, ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms }))
             .await
     }
@@ -78,7 +78,7 @@ impl Node {
     /// The session of a frontend that is welcome.
     async fn session(&self, caller: &TlsIdentity) -> Connection {
         let mut session = self.greet(caller).await;
-        let first = session.hear().await;
+        let first = session.receive().await;
         assert!(matches!(first, ToFrontend::Welcome(_)), "{first:?}");
         session
     }
@@ -91,7 +91,7 @@ impl Node {
         reading
     }
 
-    /// Whoever reads is judged by this from now on.
+    /// Readers are checked against this configuration from now on.
     fn configure(&self, config: fabric_channel::ChannelConfig) {
         self.host.channels.get(config.channel_id()).unwrap().served.install_config(config);
     }
@@ -120,8 +120,8 @@ impl Connection {
         self.send(ToNode::FetchBlock { channel: channel(), number }.encode()).await;
     }
 
-    /// What the node says next, other than that a channel is open.
-    async fn hear(&mut self) -> ToFrontend {
+    /// The node's next message, skipping announcements of open channels.
+    async fn receive(&mut self) -> ToFrontend {
         loop {
             match ToFrontend::decode(self.frame().await).unwrap() {
                 ToFrontend::Opened(_) => {}
@@ -131,7 +131,7 @@ impl Connection {
     }
 
     async fn pushed(&mut self) -> Push {
-        match self.hear().await {
+        match self.receive().await {
             ToFrontend::Push(push) => push,
             other => panic!("{other:?} in the place of a block"),
         }
@@ -145,15 +145,15 @@ impl Connection {
         numbers
     }
 
-    /// Hears nothing for a while.
+    /// Receives nothing for a while.
     async fn is_quiet(&mut self) {
-        let heard = timeout(QUIET, self.hear()).await;
+        let heard = timeout(QUIET, self.receive()).await;
         assert!(heard.is_err(), "{heard:?}");
     }
 
     /// Why the node wants no more of this session.
     async fn refusal(&mut self) -> String {
-        match self.hear().await {
+        match self.receive().await {
             ToFrontend::Refused(reason) => reason,
             other => panic!("{other:?} in the place of a refusal"),
         }

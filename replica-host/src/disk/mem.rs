@@ -2,7 +2,8 @@
 //!
 //! Every file has two contents, what a reader sees and what would survive a loss of power; so has the list of names. A
 //! crash puts the second in place of the first, except for the parts a caller picks to survive, sector by sector: disks
-//! write back in any order. After a sync that failed, nothing of what it was for is written later, though readers see it until then.
+//! write back in any order. After a sync that failed, nothing of what it was for is written later, though readers see
+//! it until then.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -62,14 +63,14 @@ impl MemDisk {
         self.state().failure = Some(Failure { changes_left: changes, kind, lasts: false });
     }
 
-    /// Fails to write what is not synced yet, beside everybody's work, as systems do that write later. Readers still see it. Every opening of a
-    /// file hears of it once, at its next sync; one that begins when somebody has heard hears nothing.
+    /// Simulates a failed background write-back of everything unsynced. Readers still see the bytes. Each open handle
+    /// gets the error once, at its next sync; a handle opened after the error was reported gets none.
     pub fn fail_to_write_later(&self) {
         for content in self.state().files.values_mut() {
             if !content.dirty.is_empty() {
                 content.fail_to_sync();
                 content.later_failures += 1;
-                content.was_heard = false;
+                content.was_reported = false;
             }
         }
     }
@@ -98,7 +99,7 @@ impl MemDisk {
         state.files.get(state.names.get(name)?).map(|content| content.live.clone())
     }
 
-    /// Puts this content under this name, synced: damage, or a disk that was put together by hand.
+    /// Writes and syncs this content under this name, to simulate damage or to build a disk by hand.
     pub fn plant(&self, name: &str, bytes: &[u8]) {
         let mut state = self.state();
         let id = state.next_id();
@@ -125,8 +126,14 @@ impl MemDisk {
 
     fn file(&self, name: &str, id: u64, state: &State) -> Arc<dyn DiskFile> {
         let (generation, content) = (state.generation, &state.files[&id]);
-        let heard = content.later_failures - u64::from(!content.was_heard && content.later_failures > 0);
-        Arc::new(MemFile { disk: self.clone(), name: name.to_owned(), id, generation, heard: AtomicU64::new(heard) })
+        let reported = content.later_failures - u64::from(!content.was_reported && content.later_failures > 0);
+        Arc::new(MemFile {
+            disk: self.clone(),
+            name: name.to_owned(),
+            id,
+            generation,
+            reported: AtomicU64::new(reported),
+        })
     }
 }
 
@@ -243,12 +250,12 @@ impl State {
 struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
-    /// What the next sync writes, in order and apart from each other. After a sync that failed, nothing: the system takes what it
-    /// could not write for written, and goes on to show it.
+    /// The sorted, disjoint ranges that the next sync writes. A failed sync clears them: the system treats the bytes as
+    /// written and keeps showing them.
     dirty: Vec<Range<usize>>,
-    /// How often it could not be written beside everybody's work, and whether somebody knows of the last time.
+    /// How often a background write-back failed, and whether the last failure was reported.
     later_failures: u64,
-    was_heard: bool,
+    was_reported: bool,
 }
 
 impl Content {
@@ -320,15 +327,15 @@ impl Content {
     }
 }
 
-/// A file of a [`MemDisk`], of the life in which it was opened.
+/// A file of a [`MemDisk`], valid until the next crash.
 #[derive(Debug)]
 struct MemFile {
     disk: MemDisk,
     name: String,
     id: u64,
     generation: u64,
-    /// The failures that this opening has heard of.
-    heard: AtomicU64,
+    /// The failures that were reported to this handle.
+    reported: AtomicU64,
 }
 
 impl MemFile {
@@ -384,8 +391,8 @@ impl DiskFile for MemFile {
         self.with("sync", |state, file| {
             let content = state.files.get_mut(&file.id);
             let failures = content.as_ref().map_or(0, |content| content.later_failures);
-            if file.heard.swap(failures, Ordering::Relaxed) < failures {
-                content.into_iter().for_each(|content| content.was_heard = true);
+            if file.reported.swap(failures, Ordering::Relaxed) < failures {
+                content.into_iter().for_each(|content| content.was_reported = true);
                 return Err(fault("sync", &file.name, io::ErrorKind::Other));
             }
             let result = state.change("sync", &file.name);

@@ -1,7 +1,8 @@
-//! On what terms somebody takes part in a group: told in the first frame of every link and session, so that a node which
-//! knows the same members under other settings can say what is different.
+//! The parameters in the first frame of every link and session.
 //!
-//! Plain settings are told by saying nothing: the frames are then those of the versions that knew no settings.
+//! They let a node that knows the same members under other settings report the difference.
+//!
+//! Plain settings are encoded as nothing, so those frames equal the frames of versions without settings.
 
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -18,7 +19,7 @@ pub struct HandshakeParameters {
 }
 
 impl HandshakeParameters {
-    /// The terms of a group with plain settings.
+    /// The parameters of a group with plain settings.
     #[must_use]
     pub const fn plain(group: GroupId) -> Self {
         Self { members: group, settings: GroupSettings::plain() }
@@ -41,13 +42,13 @@ impl HandshakeParameters {
         if left == 0 {
             return Ok(Self::plain(group));
         }
-        let terms = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
+        let parameters = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
         // One frame has one encoding.
-        if terms.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(terms) }
+        if parameters.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(parameters) }
     }
 
-    /// How these, of whoever was dialled, differ from those of who dialled and means the same members; nothing if they mean
-    /// others, or are the same. Both sides log it. `dialler` says what that one is.
+    /// How our parameters differ from those of a dialler that means the same members; `None` if it means others, or
+    /// they are equal. Both sides log it. `dialler` names the kind of dialler.
     #[must_use]
     pub fn difference(&self, dialled_by: &Self, dialler: &str) -> Option<String> {
         if self.members != dialled_by.members {
@@ -64,19 +65,19 @@ impl HandshakeParameters {
 mod tests {
     use super::*;
 
-    fn terms(settings: &str) -> HandshakeParameters {
+    fn parameters(settings: &str) -> HandshakeParameters {
         HandshakeParameters { members: GroupId([1; 32]), settings: toml::from_str(settings).unwrap() }
     }
 
-    fn encoded(terms: &HandshakeParameters) -> Reader {
+    fn encoded(parameters: &HandshakeParameters) -> Reader {
         let mut writer = Writer::default();
-        terms.encode(&mut writer);
+        parameters.encode(&mut writer);
         Reader::new(writer.finish())
     }
 
     #[test]
     fn terms_survive_their_bytes_and_plain_ones_have_none() {
-        let (plain, wide) = (terms("window = 1"), terms("window = 4"));
+        let (plain, wide) = (parameters("window = 1"), parameters("window = 4"));
         assert_eq!(encoded(&plain).left(), 0);
         assert_eq!(HandshakeParameters::decode(&mut encoded(&plain), plain.members), Ok(plain.clone()));
         let mut reader = encoded(&wide);
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn what_differs_is_said_of_the_same_members_only() {
-        let (node, frontend) = (terms("window = 4"), terms("window = 1"));
+        let (node, frontend) = (parameters("window = 4"), parameters("window = 1"));
         let why = "the members of the group are the same, and their settings of ordering differ: `window` is 4 at the node that \
                    was dialled and 1 at the frontend that dials";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));

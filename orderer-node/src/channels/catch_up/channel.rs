@@ -1,5 +1,4 @@
-//! Fetching the missing blocks of one channel, from the source that has done best so far: first what their headers are,
-//! then the blocks.
+//! Fetches the missing blocks of one channel from the best source so far: first the headers, then the blocks.
 
 mod blocks;
 
@@ -14,12 +13,13 @@ use frontend_client::misbehaviour::Misbehaviour;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Shared;
+use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
-use super::opinions::Opinions;
+use super::metadata_votes::MetadataVotes;
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
-use super::source::Choice;
-use super::store::{BlockStore, Complaint};
+use super::source::SourceChoice;
+use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
 
@@ -29,34 +29,16 @@ pub(super) struct ChannelCatchUp {
     channel: ChannelId,
     ledger: Arc<Ledger>,
     store: Arc<BlockStore>,
-    choice: Choice,
-    patience: Duration,
+    choice: SourceChoice,
+    answer_timeout: Duration,
     /// Size of recent blocks.
     usual_block_bytes: usize,
     /// The source that is being asked.
     source: usize,
-    /// Its connection, if it stands.
+    /// The connection to that source, if one is open.
     reading: Option<Reading>,
-    /// When somebody last gave something that was missing.
+    /// When a source last delivered something that was missing.
     progress: Instant,
-}
-
-/// Why a source has to be left for another.
-enum Failure {
-    /// It does what no correct node does.
-    Lie(Complaint),
-    /// It gave nothing in time.
-    Silent,
-    /// It gave something, and not all of it in time.
-    Slow,
-    /// It does not have what is wanted.
-    Lacks,
-    /// The connection failed, or it refused.
-    Away(ReadingError),
-    /// Nobody has certified the next blocks, and others must say first what they are signed over.
-    Unclear,
-    /// Not its fault.
-    Ours(Fault),
 }
 
 impl ChannelCatchUp {
@@ -74,15 +56,15 @@ impl ChannelCatchUp {
             signer: shared.signer.clone(),
             style,
             taken_up_at,
-            opinions: Opinions::new(shared.group.view().clone(), shared.sources.len()),
+            votes: MetadataVotes::new(shared.group.view().clone(), shared.sources.len()),
         };
         Self {
             shared: Arc::clone(shared),
             channel,
             ledger,
             store: Arc::new(store),
-            choice: Choice::new(shared.sources.len()),
-            patience: shared.limits.patience_min,
+            choice: SourceChoice::new(shared.sources.len()),
+            answer_timeout: shared.limits.patience_min,
             usual_block_bytes: FIRST_BLOCK_BYTES,
             source: 0,
             reading: None,
@@ -119,7 +101,8 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Follows the links from the tip down to the ledger. Gives the lowest section, and the last blocks of those above.
+    /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
+    /// above.
     async fn survey(&mut self, missing: Missing) -> Result<(Section, Vec<Tip>), Fault> {
         let (mut top, mut tops) = (missing.tip, Vec::new());
         loop {
@@ -134,7 +117,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// The chain must stand on what is stored here.
+    /// The fetched chain must continue the stored one.
     fn check_ground(&self, ground: Tip) -> Result<(), Fault> {
         let stored = self.ledger.read(ground.number)?.map(|stored| stored.header.hash());
         if stored != Some(ground.header_hash) {
@@ -157,7 +140,7 @@ impl ChannelCatchUp {
     async fn ask_links(&mut self, section: &mut Section) -> Result<(), Failure> {
         let Some((last, count)) = section.wanted() else { return Ok(()) };
         self.choose_source().await;
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.answer_timeout;
         self.ask(&Ask::Links { channel: self.channel.clone(), last, count: count.min(LINKS_MAX as u64) as u16 })
             .await?;
         let Told::Links(links) = self.next(until).await? else { return Err(out_of_place()) };
@@ -165,7 +148,9 @@ impl ChannelCatchUp {
             return Err(Failure::Lacks);
         }
         for link in links.iter().take(count as usize) {
-            section.push(link).map_err(|broken| Failure::Lie((Misbehaviour::WrongHeader, broken.to_string())))?;
+            section
+                .push(link)
+                .map_err(|broken| Failure::Misbehaved((Misbehaviour::WrongHeader, broken.to_string())))?;
             self.progress = Instant::now();
         }
         Ok(())
@@ -181,13 +166,13 @@ impl ChannelCatchUp {
             };
             reading.ask(ask).await
         };
-        match timeout(self.patience, asking).await {
+        match timeout(self.answer_timeout, asking).await {
             Ok(asked) => asked.map_err(Failure::Away),
             Err(_) => Err(Failure::Silent),
         }
     }
 
-    /// Ends the connection, if there is one. It is closed beside us.
+    /// Closes the connection, if there is one, in the background.
     fn hang_up(&mut self) {
         if let Some(reading) = self.reading.take() {
             tokio::spawn(reading.close());
@@ -202,7 +187,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Goes on without the source that failed, for a while.
+    /// Avoids the source that failed for a while.
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let limits = &shared.limits;
@@ -210,7 +195,7 @@ impl ChannelCatchUp {
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => limits.lacking_avoided,
-            Failure::Lie((misbehaviour, what)) => {
+            Failure::Misbehaved((misbehaviour, what)) => {
                 self.complain(misbehaviour, &what);
                 limits.liar_avoided
             }
@@ -227,16 +212,16 @@ impl ChannelCatchUp {
                 limits.silent_avoided
             }
             Failure::Silent => {
-                self.complain(Misbehaviour::SilentBody, &format!("nothing came for {:?}", self.patience));
-                self.patience = (self.patience * 2).min(limits.patience_max);
+                self.complain(Misbehaviour::SilentBody, &format!("nothing came for {:?}", self.answer_timeout));
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
                 limits.silent_avoided
             }
             Failure::Slow => {
-                self.patience = (self.patience * 2).min(limits.patience_max);
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
                 limits.silent_avoided
             }
         };
-        // What a source that failed may still send is the answer to nothing.
+        // Whatever the failed source still sends would match no request.
         self.hang_up();
         self.choice.avoid(self.source, Instant::now() + avoided);
         shared.counts.retries.fetch_add(1, Ordering::Relaxed);
@@ -248,7 +233,7 @@ impl ChannelCatchUp {
         self.shared.sources[self.source].record().complain(misbehaviour, &detail);
     }
 
-    /// Goes over to the source that has done best. Waits while all are avoided.
+    /// Switches to the best source. Waits while all are avoided.
     async fn choose_source(&mut self) {
         loop {
             let now = Instant::now();
@@ -264,7 +249,7 @@ impl ChannelCatchUp {
                 let height = self.ledger.height();
                 tracing::warn!(channel = %self.channel, height, "nobody gives the blocks that are missing here");
             }
-            // Without any source at all there is nothing to wait for but the end.
+            // With no source at all, this waits until it is cancelled.
             let retry = self.choice.next_free().unwrap_or(now + STUCK_LOG_INTERVAL);
             sleep_until(retry).await;
         }
@@ -272,5 +257,5 @@ impl ChannelCatchUp {
 }
 
 fn out_of_place() -> Failure {
-    Failure::Lie((Misbehaviour::Garbage, "an answer to something else".to_owned()))
+    Failure::Misbehaved((Misbehaviour::Garbage, "an answer to something else".to_owned()))
 }

@@ -1,5 +1,6 @@
-//! What is on its way from one source into the ledger: asks that wait for their answers, and blocks that are being judged,
-//! with the bounds of both. No connection and no ledger here.
+//! Flow control between one source and the ledger.
+//!
+//! Bounds the outstanding requests and the blocks that are being verified. It does no I/O.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,30 +13,31 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt as _};
 use tokio::time::Instant;
 
+use super::failure::Failure;
 use super::limits::{
-    ASKED_AT_ONCE_BYTES, ASKED_BYTES_MAX, ASKS_AHEAD_MAX, JUDGED_BLOCKS_MAX, JUDGED_BYTES_MAX, STORED_AT_ONCE_MAX,
+    ASKED_AT_ONCE_BYTES, ASKED_BYTES_MAX, ASKS_AHEAD_MAX, STORED_AT_ONCE_MAX, VERIFYING_BLOCKS_MAX, VERIFYING_BYTES_MAX,
 };
-use super::store::{Judged, Refused, Rules};
+use super::store::{Rules, Verified};
 
-/// What came of judging a block.
-pub(super) type Judgement = Result<Judged, Refused>;
+/// The result of verifying a block.
+pub(super) type VerifyResult = Result<Verified, Failure>;
 
 /// The blocks on their way.
 pub(super) struct Flow {
     /// The rules in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
-    /// The blocks that were asked for, the oldest ask first; none of those before has all come.
+    /// The requested ranges that are not complete yet, oldest first.
     asks: VecDeque<Range<u64>>,
     /// The first block that was not asked for.
     unasked: u64,
     /// The block that comes next.
     coming: u64,
-    /// When the source came to the oldest ask, and until when it may take over it.
+    /// When the source began the oldest request, and the deadline for its answer.
     began: Instant,
     until: Instant,
     /// In the order of their numbers.
-    judging: FuturesOrdered<BoxFuture<'static, Judgement>>,
-    judging_bytes: usize,
+    verifying: FuturesOrdered<BoxFuture<'static, VerifyResult>>,
+    verifying_bytes: usize,
 }
 
 /// How an answer ended.
@@ -43,9 +45,9 @@ pub(super) struct Flow {
 pub(super) struct Answered {
     /// Blocks that came.
     pub(super) blocks: u64,
-    /// Since the source came to the ask.
+    /// Since the source began the request.
     pub(super) time: Duration,
-    /// Other asks have to be made instead of those that wait: they leave out what this answer lacked.
+    /// The outstanding requests must be replaced, because they skip what this answer lacked.
     pub(super) is_cut_short: bool,
 }
 
@@ -60,12 +62,13 @@ impl Flow {
             coming: from,
             began: now,
             until: now,
-            judging: FuturesOrdered::new(),
-            judging_bytes: 0,
+            verifying: FuturesOrdered::new(),
+            verifying_bytes: 0,
         }
     }
 
-    /// The blocks to ask for next, `top` being the last: none while enough is asked for. Recent blocks had so many bytes.
+    /// The next range to request, up to `top`; `None` while the pipeline is full. `block_bytes` is the size of recent
+    /// blocks.
     pub(super) fn next_ask(&self, top: u64, block_bytes: usize) -> Option<Range<u64>> {
         let asked_bytes = usize::try_from(self.unasked - self.coming).unwrap_or(usize::MAX).saturating_mul(block_bytes);
         let has_room = self.asks.len() < ASKS_AHEAD_MAX && asked_bytes < ASKED_BYTES_MAX;
@@ -76,31 +79,31 @@ impl Flow {
         Some(self.unasked..(top + 1).min(self.unasked + count as u64))
     }
 
-    /// The source was asked for these blocks, and may take so long over the answer once it comes to it.
-    pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, patience: Duration) {
+    /// Notes a request. Its timeout starts when the source has answered the requests before it.
+    pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, answer_timeout: Duration) {
         if self.asks.is_empty() {
-            (self.began, self.until) = (now, now + patience);
+            (self.began, self.until) = (now, now + answer_timeout);
         }
         self.unasked = blocks.end;
         self.asks.push_back(blocks);
     }
 
-    /// Does nothing wait for an answer?
+    /// Are all requests answered?
     pub(super) fn is_answered(&self) -> bool {
         self.asks.is_empty()
     }
 
     /// Is anything on its way?
     pub(super) fn is_under_way(&self) -> bool {
-        !self.asks.is_empty() || !self.judging.is_empty()
+        !self.asks.is_empty() || !self.verifying.is_empty()
     }
 
-    /// Until when the source has time for the answer that it is at.
+    /// The deadline of the current answer.
     pub(super) const fn until(&self) -> Instant {
         self.until
     }
 
-    /// We kept the source waiting for so long.
+    /// Extends the deadline by the time for which we did not read.
     pub(super) fn forgive(&mut self, time: Duration) {
         self.until += time;
     }
@@ -112,7 +115,7 @@ impl Flow {
 
     /// May another block come?
     pub(super) fn has_room(&self) -> bool {
-        self.judging.len() < JUDGED_BLOCKS_MAX && self.judging_bytes < JUDGED_BYTES_MAX
+        self.verifying.len() < VERIFYING_BLOCKS_MAX && self.verifying_bytes < VERIFYING_BYTES_MAX
     }
 
     /// Is this the block that must come now?
@@ -120,15 +123,15 @@ impl Flow {
         number == self.coming && self.asks.front().is_some_and(|blocks| blocks.contains(&number))
     }
 
-    /// The awaited block has come; a body of so many bytes, which is being judged.
-    pub(super) fn on_block(&mut self, bytes: usize, judging: BoxFuture<'static, Judgement>) {
+    /// The expected block has arrived, with a body of `bytes` bytes, and is being verified.
+    pub(super) fn on_block(&mut self, bytes: usize, verifying: BoxFuture<'static, VerifyResult>) {
         self.coming += 1;
-        self.judging_bytes += bytes;
-        self.judging.push_back(judging);
+        self.verifying_bytes += bytes;
+        self.verifying.push_back(verifying);
     }
 
-    /// The answer is said to end before this block. `None` if that is not where it is.
-    pub(super) fn on_end(&mut self, end: u64, now: Instant, patience: Duration) -> Option<Answered> {
+    /// The source ends its answer before block `end`. `None` if that does not match what it sent.
+    pub(super) fn on_end(&mut self, end: u64, now: Instant, answer_timeout: Duration) -> Option<Answered> {
         let blocks = self.asks.pop_front().filter(|_| end == self.coming)?;
         let is_short = self.coming < blocks.end;
         let answered = Answered {
@@ -140,31 +143,31 @@ impl Flow {
             self.asks.clear();
             self.unasked = self.coming;
         }
-        (self.began, self.until) = (now, now + patience);
+        (self.began, self.until) = (now, now + answer_timeout);
         Some(answered)
     }
 
-    /// What came of the next block in order; `None` if none is being judged. Cancel-safe.
-    pub(super) async fn judged(&mut self) -> Option<Judgement> {
-        let judged = self.judging.next().await?;
-        self.on_judged(&judged);
-        Some(judged)
+    /// The result of the next block in order; `None` if none is being verified. Cancel-safe.
+    pub(super) async fn verified(&mut self) -> Option<VerifyResult> {
+        let verified = self.verifying.next().await?;
+        self.on_verified(&verified);
+        Some(verified)
     }
 
-    /// The block that was judged, with those after it that are ready too, up to one that is refused.
-    pub(super) fn ready(&mut self, first: Judgement) -> (Vec<Judged>, Option<Refused>) {
+    /// The block that was verified, with those after it that are ready too, up to one that is refused.
+    pub(super) fn ready(&mut self, first: VerifyResult) -> (Vec<Verified>, Option<Failure>) {
         let (mut blocks, mut next) = (Vec::new(), Some(first));
-        while let Some(judgement) = next {
-            match judgement {
-                Ok(judged) => blocks.push(judged),
+        while let Some(result) = next {
+            match result {
+                Ok(verified) => blocks.push(verified),
                 Err(refused) => return (blocks, Some(refused)),
             }
             next = match blocks.len() < STORED_AT_ONCE_MAX {
-                true => self.judging.next().now_or_never().flatten(),
+                true => self.verifying.next().now_or_never().flatten(),
                 false => None,
             };
-            if let Some(judgement) = &next {
-                self.on_judged(judgement);
+            if let Some(result) = &next {
+                self.on_verified(result);
             }
         }
         (blocks, None)
@@ -172,11 +175,11 @@ impl Flow {
 
     /// A block was not stored, so nothing after it can be.
     pub(super) fn forget(&mut self) {
-        self.judging = FuturesOrdered::new();
+        self.verifying = FuturesOrdered::new();
     }
 
-    fn on_judged(&mut self, judgement: &Judgement) {
-        // After one that is refused nothing more is taken in, so its bytes need not be known.
-        self.judging_bytes -= judgement.as_ref().map_or(0, Judged::bytes);
+    fn on_verified(&mut self, result: &VerifyResult) {
+        // Nothing is accepted after a refused block, so its size does not matter.
+        self.verifying_bytes -= result.as_ref().map_or(0, Verified::bytes);
     }
 }

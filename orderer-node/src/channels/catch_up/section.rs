@@ -1,4 +1,4 @@
-//! The headers of missing blocks, as far as their hashes are known: nothing enters that does not hash to what is.
+//! The header hashes of a range of missing blocks, each verified against the one above it.
 
 use block_store::ledger::{Link, Tip};
 use fabric_proto::block::header_hash;
@@ -8,7 +8,7 @@ use fabric_proto::block::header_hash;
 pub(super) struct Section {
     /// The first block of the section.
     from: u64,
-    /// The last one.
+    /// The last block of the section.
     top: u64,
     /// From the last block downwards, to the one before the first when complete.
     hashes: Vec<[u8; 32]>,

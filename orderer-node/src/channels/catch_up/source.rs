@@ -1,4 +1,4 @@
-//! Where blocks can be had, and which source is asked next.
+//! The choice of the source to fetch blocks from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl std::fmt::Debug for BlockSource {
 }
 
 impl BlockSource {
-    /// The replica that log lines call `name`, reached as `dial` does it.
+    /// A source for `replica`, called `name` in the log and reached through `dial`.
     pub fn new<F>(replica: ReplicaId, name: String, dial: F) -> Self
     where
         F: Fn() -> BoxFuture<'static, std::io::Result<Box<dyn Connection>>> + Send + Sync + 'static,
@@ -41,7 +41,7 @@ impl BlockSource {
         Self { record: NodeRecord::new(replica, name), dial: Box::new(dial) }
     }
 
-    /// The other replicas of a group, where the directory says. They know us by the certificate of `identity`.
+    /// The other replicas of a group, at the directory's addresses. They know us by the certificate of `identity`.
     #[must_use]
     pub fn of_group(
         group: &OrderingGroup,
@@ -63,7 +63,7 @@ impl BlockSource {
         others.map(source).collect()
     }
 
-    /// What is held against it.
+    /// Its misbehaviour counts.
     #[must_use]
     pub const fn record(&self) -> &NodeRecord {
         &self.record
@@ -74,40 +74,40 @@ impl BlockSource {
     }
 }
 
-/// Which of the sources to ask, by what came of asking them. No clock here.
+/// Chooses a source by its past answers. Reads no clock.
 #[derive(Debug)]
-pub(super) struct Choice(Vec<Standing>);
+pub(super) struct SourceChoice(Vec<SourceState>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Standing {
+struct SourceState {
     avoided_until: Option<Instant>,
-    /// Time for each block of its last answer; none before the first, so that everybody is tried once.
+    /// Time per block of its last answer. Zero before the first, so that every source is tried once.
     pace: Duration,
 }
 
-impl Standing {
+impl SourceState {
     fn is_free(&self, now: Instant) -> bool {
         self.avoided_until.is_none_or(|until| until <= now)
     }
 }
 
-impl Choice {
+impl SourceChoice {
     pub(super) fn new(sources: usize) -> Self {
-        Self(vec![Standing::default(); sources])
+        Self(vec![SourceState::default(); sources])
     }
 
-    /// The fastest source that is not avoided. The one that is being asked stays unless another is far better, for a new
-    /// connection costs time.
+    /// The fastest source that is not avoided. The current one stays unless another is much faster, because a new
+    /// connection takes time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
-        let free = self.0.iter().enumerate().filter(|(_, standing)| standing.is_free(now));
-        let (best, fastest) = free.min_by_key(|(_, standing)| standing.pace)?;
+        let free = self.0.iter().enumerate().filter(|(_, state)| state.is_free(now));
+        let (best, fastest) = free.min_by_key(|(_, state)| state.pace)?;
         let stays = self.0.get(current).is_some_and(|known| known.is_free(now) && known.pace <= fastest.pace * 2);
         Some(if stays { current } else { best })
     }
 
     /// When a source may be asked again that is avoided now.
     pub(super) fn next_free(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|standing| standing.avoided_until).min()
+        self.0.iter().filter_map(|state| state.avoided_until).min()
     }
 
     pub(super) fn avoid(&mut self, source: usize, until: Instant) {
@@ -115,7 +115,7 @@ impl Choice {
     }
 
     pub(super) fn on_answered(&mut self, source: usize, pace: Duration) {
-        self.0[source] = Standing { avoided_until: None, pace };
+        self.0[source] = SourceState { avoided_until: None, pace };
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn everybody_is_tried_once_and_then_the_fastest_that_is_not_avoided() {
-        let (now, mut choice) = (Instant::now(), Choice::new(3));
+        let (now, mut choice) = (Instant::now(), SourceChoice::new(3));
         let mut current = 0;
         for (source, millis) in [(0, 40), (1, 10), (2, 30)] {
             current = choice.best(current, now).unwrap();

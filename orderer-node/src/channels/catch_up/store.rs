@@ -1,4 +1,4 @@
-//! Blocks that a source gave: judged and signed by us as well, each for itself, and stored one after the other.
+//! Turns fetched blocks into verified, signed entries of the ledger.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use block_store::certificate::{CertificateVerifier, Verdict, VerifierError};
 use block_store::consenter_history::HistoryError;
 use block_store::fetch::GivenBlock;
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Ledger, LedgerError};
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::BlockVerifier;
 use fabric_proto::ChannelId;
@@ -18,7 +18,8 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
 use prost::Message as _;
 
-use super::opinions::Opinions;
+use super::failure::{Complaint, Failure};
+use super::metadata_votes::MetadataVotes;
 use super::section::Expected;
 use crate::channels::verified_chain::{VerifiedChain, good_signatures};
 use crate::execution::signer::{BlockSigner, SignatureStyle};
@@ -33,27 +34,27 @@ pub(super) struct BlockStore {
     pub(super) style: SignatureStyle,
     /// The last block that the group did not make: the one after which it took the channel up.
     pub(super) taken_up_at: u64,
-    /// What the signatures of blocks without a certificate are over.
-    pub(super) opinions: Opinions,
+    /// The metadata values of blocks without a certificate.
+    pub(super) votes: MetadataVotes,
 }
 
 /// What a configuration says of the blocks under it. The same until the next config block.
 pub(super) struct Rules {
     last_config: u64,
-    /// None if the configuration cannot be read in this version, or is another group's: no certificate is believed then.
-    judge: Option<CertificateVerifier>,
-    /// Of blocks that others made: they are certified if a peer would take them. None behind the last of these.
+    /// None if this version cannot read the configuration, or it is another group's: no certificate is accepted then.
+    verifier: Option<CertificateVerifier>,
+    /// For blocks made before this group, up to the given number: they count as certified if a peer would accept them.
     others: Option<(u64, BlockVerifier)>,
 }
 
 /// A block that is the expected one, ready to be stored.
-pub(super) struct Judged {
+pub(super) struct Verified {
     expected: Expected,
     given: GivenBlock,
     source: ReplicaId,
-    /// What its signatures were judged by. A config block ahead of it may have brought others.
+    /// The rules that its signatures were verified under. An earlier config block may replace them.
     rules: Arc<Rules>,
-    signed: Result<Signed, Refused>,
+    signed: Result<Signed, Failure>,
     is_config: bool,
 }
 
@@ -70,9 +71,9 @@ struct Signed {
 enum Signatures {
     /// A certificate.
     Complete(Metadata),
-    /// Fewer.
+    /// Too few signatures for a certificate.
     Few,
-    /// Nothing that could be judged.
+    /// Nothing that could be verified.
     Unknown,
 }
 
@@ -82,48 +83,29 @@ pub(super) struct Put {
     /// The rules for the block after them.
     pub(super) rules: Arc<Rules>,
     /// Why the rest was not.
-    pub(super) outcome: Result<(), Refused>,
+    pub(super) outcome: Result<(), Failure>,
 }
 
 /// A block that was stored.
 pub(super) struct Stored {
     pub(super) is_certified: bool,
-    /// What was wrong around it: the block is the right one all the same.
+    /// Misbehaviour in what came with the block. The block itself is correct.
     pub(super) complaint: Option<Complaint>,
 }
 
-/// Something that no correct node sends.
-pub(super) type Complaint = (Misbehaviour, String);
-
-/// Why a block was not stored.
-pub(super) enum Refused {
-    /// The source's fault.
-    Lie(Complaint),
-    /// Nobody has its certificate, and another source must say first what its signatures are over.
-    Unclear,
-    /// Ours.
-    Fault(Fault),
-}
-
-impl From<LedgerError> for Refused {
-    fn from(error: LedgerError) -> Self {
-        Self::Fault(error.into())
-    }
-}
-
 impl BlockStore {
-    /// Judges a block by itself: it must be the expected one. Its certificate is judged by these rules. Takes long, and
-    /// leaves the ledger alone: any number of blocks can be judged at a time.
-    pub(super) fn judge(
+    /// Verifies that a block is the expected one, and its certificate under these rules. It is slow but does not touch
+    /// the ledger, so any number of blocks can be verified in parallel.
+    pub(super) fn verify_block(
         &self,
         rules: Arc<Rules>,
         expected: Expected,
         given: GivenBlock,
         source: ReplicaId,
-    ) -> Result<Judged, Refused> {
+    ) -> Result<Verified, Failure> {
         let Expected { number, previous_hash, .. } = expected;
         let (data, data_hash) =
-            check_body(expected, &given.body).map_err(|what| Refused::Lie((Misbehaviour::WrongBody, what)))?;
+            check_body(expected, &given.body).map_err(|what| Failure::Misbehaved((Misbehaviour::WrongBody, what)))?;
         let header = BlockHeader {
             number,
             previous_hash: Bytes::copy_from_slice(&previous_hash),
@@ -131,12 +113,12 @@ impl BlockStore {
         };
         let is_config = is_config(&data.data);
         let last_config = if is_config { number } else { rules.last_config };
-        let signatures = rules.judge(&header, &given.signatures, last_config);
+        let signatures = rules.verify_signatures(&header, &given.signatures, last_config);
         if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
-            self.opinions.hear(number, source, &given.signatures);
+            self.votes.record(number, source, &given.signatures);
         }
         let signed = self.sign((header, data), last_config, signatures);
-        Ok(Judged { expected, given, source, rules, signed, is_config })
+        Ok(Verified { expected, given, source, rules, signed, is_config })
     }
 
     /// The block with our signature over what the others sign.
@@ -145,10 +127,10 @@ impl BlockStore {
         (header, data): (BlockHeader, BlockData),
         last_config: u64,
         signatures: Result<Signatures, String>,
-    ) -> Result<Signed, Refused> {
+    ) -> Result<Signed, Failure> {
         let own_value = || metadata_value(last_config, Bytes::new());
         let known = || {
-            let value = self.opinions.value(header.number).ok_or(Refused::Unclear);
+            let value = self.votes.value(header.number).ok_or(Failure::Unclear);
             value.map(|value| if names(&value, last_config) { value } else { own_value() })
         };
         let (certificate, value, complaint) = match signatures {
@@ -158,7 +140,7 @@ impl BlockStore {
             Err(what) => (None, known()?, Some((Misbehaviour::WrongSignature, what))),
         };
         let said = OrdererBlockMetadata::decode(value.clone()).unwrap_or_default();
-        let own = self.signer.sign(self.style, &value, &header.der()).map_err(Refused::Fault)?;
+        let own = self.signer.sign(self.style, &value, &header.der()).map_err(Failure::Ours)?;
         let mut metadata = block_metadata(last_config, said.consenter_metadata, Vec::new());
         metadata.metadata[0] = signatures_slot(value, vec![own]);
         let block = Block { header: Some(header), data: Some(data), metadata: Some(metadata) };
@@ -167,12 +149,12 @@ impl BlockStore {
         Ok(Signed { encoded, certificate, complaint })
     }
 
-    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of them.
-    /// Takes long: not for a task.
-    pub(super) fn put(&self, blocks: Vec<Judged>, rules: Arc<Rules>) -> Put {
+    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of
+    /// them. Blocks the thread.
+    pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> Put {
         let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
-        for judged in blocks {
-            match self.put_one(judged, &mut put.rules) {
+        for verified in blocks {
+            match self.put_one(verified, &mut put.rules) {
                 Ok(stored) => put.stored.push(stored),
                 Err(refused) => {
                     put.outcome = Err(refused);
@@ -183,37 +165,37 @@ impl BlockStore {
         put
     }
 
-    fn put_one(&self, judged: Judged, rules: &mut Arc<Rules>) -> Result<Stored, Refused> {
-        // It was judged before a config block ahead of it had been stored.
-        let is_outdated = !Arc::ptr_eq(&judged.rules, rules);
-        let judged = if is_outdated {
-            self.judge(Arc::clone(rules), judged.expected, judged.given, judged.source)?
+    fn put_one(&self, verified: Verified, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
+        // It was verified before a config block ahead of it had been stored.
+        let is_outdated = !Arc::ptr_eq(&verified.rules, rules);
+        let verified = if is_outdated {
+            self.verify_block(Arc::clone(rules), verified.expected, verified.given, verified.source)?
         } else {
-            judged
+            verified
         };
-        let number = judged.expected.number;
-        let Signed { encoded, certificate, complaint } = judged.signed?;
+        let number = verified.expected.number;
+        let Signed { encoded, certificate, complaint } = verified.signed?;
         self.ledger.append(number, encoded)?;
         let is_certified = certificate.is_some();
         if let Some(slot0) = certificate {
             self.ledger.certify(number, slot0)?;
         }
-        self.opinions.forget(number);
-        if judged.is_config {
+        self.votes.forget(number);
+        if verified.is_config {
             *rules = self.rules_after(number)?;
         }
         Ok(Stored { is_certified, complaint })
     }
 
-    /// The rules for the block after this one, which the ledger has. Reads files: not for a task.
-    pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Refused> {
-        let malformed = || Refused::Fault(Fault::Diverged { channel: self.channel.to_string(), number });
+    /// The rules for the block after this one, which the ledger has. Blocks on file I/O.
+    pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Failure> {
+        let malformed = || Failure::Ours(Fault::Diverged { channel: self.channel.to_string(), number });
         let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
         let block = Block::decode(stored.encoded()).map_err(|_| malformed())?;
         let last_config = last_config_index(&block).map_err(|_| malformed())?;
         let others = self.rules_of_others(number);
-        let judge = match CertificateVerifier::after(&self.ledger, number, &self.group) {
-            Ok(judge) => Some(judge),
+        let verifier = match CertificateVerifier::after(&self.ledger, number, &self.group) {
+            Ok(verifier) => Some(verifier),
             Err(VerifierError::History(HistoryError::Ledger(error))) => return Err(error.into()),
             Err(error) => {
                 if others.is_none() {
@@ -222,7 +204,7 @@ impl BlockStore {
                 None
             }
         };
-        Ok(Arc::new(Rules { last_config, judge, others }))
+        Ok(Arc::new(Rules { last_config, verifier, others }))
     }
 
     /// The rules for the block after this one, if others made it.
@@ -232,7 +214,7 @@ impl BlockStore {
     }
 }
 
-impl Judged {
+impl Verified {
     /// Bytes of its body.
     pub(super) fn bytes(&self) -> usize {
         self.given.body.len()
@@ -240,10 +222,10 @@ impl Judged {
 }
 
 impl Rules {
-    /// The certificate in what a source gives as a block's signatures, if it is one. It vouches for the metadata value, too, but not
-    /// for the config block that this names: we know that one ourselves, what is stored is built upon it, and on some channels a
-    /// single liar makes a certificate.
-    fn judge(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
+    /// Verifies the signatures that a source sent. A certificate authenticates the metadata value, but we check the
+    /// config block number in it ourselves: stored data depends on it, and on some channels one malicious node can make
+    /// a certificate.
+    fn verify_signatures(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
         let decode = || Metadata::decode(given.clone()).map_err(|error| error.to_string());
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
             let metadata = BlockMetadata { metadata: vec![given.clone()] };
@@ -257,9 +239,9 @@ impl Rules {
             }
             (slot0, true)
         } else {
-            let Some(judge) = &self.judge else { return Ok(Signatures::Unknown) };
+            let Some(verifier) = &self.verifier else { return Ok(Signatures::Unknown) };
             let slot0 = decode()?;
-            match judge.judge(header, &slot0) {
+            match verifier.judge(header, &slot0) {
                 Verdict::Certified => (slot0, true),
                 Verdict::TooFew => (slot0, false),
                 Verdict::Wrong(what) => return Err(what),

@@ -1,7 +1,8 @@
-//! The groups that a channel has left, as far as this node knows: noted on its disk, and not forgotten with the channel.
+//! A durable record of the groups that a channel has left, which outlives the channel's removal.
 //!
-//! The folder of such a group may be deleted. If the channel is removed then and joined again from its first block, the group must not begin anew and
-//! order other blocks in the place of those that exist. What follows its stretch of the chain is fetched instead.
+//! The folder of such a group may be deleted. If the channel is then removed and joined again from its first block, the
+//! group must not start afresh and order other blocks in place of those that exist. The blocks after its span are
+//! fetched instead.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use replica_host::settings::GroupSettings;
 
-use super::{Inner, kept_settings};
+use super::{Inner, stored_settings};
 
 /// What a channel has left. Another channel of the same name has another first block.
 #[derive(Debug)]
@@ -23,12 +24,13 @@ pub(super) struct FormerGroups {
     settings: GroupSettings,
     /// Where the folders of groups are.
     groups: PathBuf,
-    /// The sequence of the configuration that was looked at last, and whether its group was one of these.
-    judged: Mutex<Option<(u64, bool)>>,
+    /// The config sequence that was checked last, and whether its group is closed.
+    cached: Mutex<Option<(u64, bool)>>,
 }
 
 impl Inner {
-    /// The groups that the channel in this ledger has left, with these stretches of its chain among them. Reads and writes files.
+    /// The groups that the channel in this ledger has left, with these spans of its chain among them. Reads and writes
+    /// files.
     pub(super) fn former_groups(
         &self,
         id: &ChannelId,
@@ -42,11 +44,11 @@ impl Inner {
             noted.insert(note(ledger, span.group(&settings)?.id())?);
         }
         if noted.len() > known {
-            // Whoever loses its blocks with the power may still need the group.
+            // If a power loss took the blocks, the node would still need the group.
             ledger.sync()?;
             self.store.note_left(id, &noted).context("cannot note which groups the channel has left")?;
         }
-        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), judged: Mutex::default() })
+        Ok(FormerGroups { noted, settings, groups: self.hosting.dir().to_owned(), cached: Mutex::default() })
     }
 
     /// Has a channel that is joined here moved from this group? In doubt it has. Reads files.
@@ -56,7 +58,8 @@ impl Inner {
         joined.iter().any(|id| self.store.left(id).map_or(true, |notes| notes.iter().any(|note| note.contains(&name))))
     }
 
-    /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes files.
+    /// Notes that a group has ended for a channel, though this node lacks blocks that it has ordered. Reads and writes
+    /// files.
     pub(super) fn note_ended(&self, id: &ChannelId, ledger: &Ledger, group: GroupId) -> anyhow::Result<()> {
         let mut noted = self.store.left(id)?;
         if noted.insert(note(ledger, group)? + ENDED) {
@@ -67,40 +70,39 @@ impl Inner {
 }
 
 impl FormerGroups {
-    /// Is there no way back into this one? One that still has certificates of later blocks to give, because these are here, takes its members
-    /// back if it has not ended and its folder is there. Reads files.
+    /// Is this group closed to the channel? If later blocks are here already, the group still has their certificates to
+    /// give: it stays open unless it has ended or its folder is gone. Reads files.
     pub(super) fn is_closed(&self, ledger: &Ledger, group: GroupId, has_later: bool) -> anyhow::Result<bool> {
         if self.noted.is_empty() {
             return Ok(false);
         }
         let note = note(ledger, group)?;
-        let has_later = has_later && kept_settings::is_known(&self.groups, group);
+        let has_later = has_later && stored_settings::is_known(&self.groups, group);
         Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
     }
 
-    /// The same of the one that orders the block of this number, which stands under the configuration of this sequence. Reads files whenever that is
-    /// another one.
+    /// The same for the group that orders block `next`, under config `sequence`. Reads files when the sequence changes.
     pub(super) fn is_closed_at(&self, ledger: &Ledger, (next, sequence): (u64, u64)) -> bool {
         if self.noted.is_empty() {
             return false;
         }
-        let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, is_closed)) = judged.filter(|(at, _)| *at == sequence) {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, is_closed)) = cached.filter(|(at, _)| *at == sequence) {
             return is_closed;
         }
-        let judge = || {
+        let compute = || {
             let all = consenter_spans(ledger)?;
             let span = span_of(&all, next.max(1)).context("no configuration")?;
             let has_later = all.last().is_some_and(|newest| newest.moves > span.moves);
             self.is_closed(ledger, span.group(&self.settings)?.id(), has_later)
         };
-        let is_closed = judge().unwrap_or(false);
-        *judged = Some((sequence, is_closed));
+        let is_closed = compute().unwrap_or(false);
+        *cached = Some((sequence, is_closed));
         is_closed
     }
 }
 
-/// Behind the note of a group in which nobody is left.
+/// The suffix of the note of a group that has no running member left.
 const ENDED: &str = " ended";
 
 fn note(ledger: &Ledger, group: GroupId) -> anyhow::Result<String> {

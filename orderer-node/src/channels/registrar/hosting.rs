@@ -1,5 +1,6 @@
-//! The ordering groups that this process hosts: started when the first channel of one is joined, shared by all channels of
-//! the same consenters.
+//! The ordering groups that this process hosts.
+//!
+//! A group starts when its first channel is joined. All channels with the same consenters share it.
 
 mod ending;
 mod inheritance;
@@ -31,7 +32,7 @@ use tokio::sync::oneshot;
 use self::ending::{OnCall, Origin};
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
-use super::kept_settings;
+use super::stored_settings;
 use crate::channels::catch_up::BlockSource;
 use crate::execution::embedded::{self, EmbeddedFrontend};
 use crate::execution::group::{self, GroupHandle, GroupSetup};
@@ -49,11 +50,11 @@ pub struct HostingSetup {
     pub identity: Arc<SigningIdentity>,
     /// Shown to other nodes when this one connects to them.
     pub mesh_identity: TlsIdentity,
-    /// Where nodes are dialled that are not where the channels' configurations say.
+    /// Overrides of the addresses that the channels' configurations give for nodes.
     pub addresses: BTreeMap<String, String>,
-    /// Journals and checkpoints live in folders below this one,
+    /// Journals and checkpoints are stored in folders below this one.
     pub dir: PathBuf,
-    /// journals in folders below this one if there is one.
+    /// If set, journals are stored below this folder instead.
     pub journal_dir: Option<PathBuf>,
     /// Whether journals wait for the disk.
     pub durability: Durability,
@@ -63,11 +64,11 @@ pub struct HostingSetup {
     pub limits: Limits,
     /// What the members of groups share.
     pub settings: GroupSettings,
-    /// Checks what clients send.
+    /// Verifies clients' requests.
     pub verify: WorkPool,
-    /// Checks what the other members say.
+    /// Verifies the other members' messages.
     pub hear: WorkPool,
-    /// Signs.
+    /// Signs blocks.
     pub sign: WorkPool,
     /// Where links of other replicas come in.
     pub mesh_door: MeshAcceptor,
@@ -77,11 +78,11 @@ pub struct HostingSetup {
     pub faults: Faults,
 }
 
-/// The groups at work.
+/// The running groups.
 #[derive(Debug)]
 pub struct Hosting {
     setup: HostingSetup,
-    /// The last one that this node consents to.
+    /// The highest level that this node consents to.
     level: Level,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
@@ -93,7 +94,7 @@ pub struct Hosting {
 struct Running {
     hosted: Arc<HostedGroup>,
     origin: Origin,
-    left_overs: Resubmissions,
+    resubmissions: Resubmissions,
 }
 
 /// Channels that come to a group.
@@ -101,13 +102,12 @@ struct Running {
 pub(super) struct Joining {
     /// The configuration of one of them.
     pub(super) config: ChannelConfig,
-    /// The group.
     pub(super) group: OrderingGroup,
     /// Our place in it.
     pub(super) membership: Membership,
     /// The channels that it orders.
     pub(super) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
-    /// Channels that it ordered before they moved: their blocks are read by members who come late.
+    /// Channels that it ordered before they moved. Late members still read their blocks.
     pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
     /// Whether envelopes wait for it.
     pub(super) arrival: Arrival,
@@ -122,19 +122,19 @@ pub(super) enum Arrival {
     Moving,
 }
 
-/// One group at work.
+/// One running group.
 #[derive(Debug)]
 pub struct HostedGroup {
     /// Our place in it.
     pub me: ReplicaId,
-    /// Its links.
+    /// Its links to the other members.
     pub mesh: MeshHandle,
     /// Its tasks.
     pub group: GroupHandle,
     /// The frontend of our own clients.
     pub frontend: Option<EmbeddedFrontend>,
-    /// What channels that moved have left over, and their new groups do not take yet.
-    pub left_over: Arc<resubmission::Kept>,
+    /// Envelopes of moved channels that their new groups do not accept yet.
+    pub(crate) spool: Arc<resubmission::Spool>,
 }
 
 impl Hosting {
@@ -143,7 +143,7 @@ impl Hosting {
         Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
     }
 
-    /// The groups at work, in the order of their ids.
+    /// The running groups, in the order of their ids.
     #[must_use]
     pub fn list(&self) -> Vec<Arc<HostedGroup>> {
         self.groups().values().map(|running| Arc::clone(&running.hosted)).collect()
@@ -179,7 +179,7 @@ impl Hosting {
             }
         };
         let Some(frontend) = &hosted.frontend else {
-            // What it leaves over when it moves waits for its next group.
+            // Its resubmissions after a move wait for its next group.
             for (id, channel) in channels {
                 self.destinations.set(id, Destination { group: hosted.id(), way: None, channel });
             }
@@ -214,7 +214,7 @@ impl Hosting {
         self.setup.router.is_some()
     }
 
-    /// The group, if it is at work.
+    /// The group, if it is running.
     pub(super) fn find(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
@@ -226,7 +226,7 @@ impl Hosting {
 
     /// Has this group ever worked here?
     pub(super) fn has_worked(&self, group: GroupId) -> bool {
-        kept_settings::is_known(&self.setup.dir, group)
+        stored_settings::is_known(&self.setup.dir, group)
     }
 
     /// What the members of groups share.
@@ -239,8 +239,8 @@ impl Hosting {
         self.destinations.set_elsewhere(channel);
     }
 
-    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected in
-    /// its old one. Other members may still read them there.
+    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
+    /// in its old one. Other members may still read them there.
     pub(super) fn let_move(&self, group: GroupId, channel: &ChannelId) {
         if let Some(router) = &self.setup.router {
             router.hold(channel.clone());
@@ -282,11 +282,11 @@ impl Hosting {
         if let Some(misfit) = ordering.misfit() {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
-        kept_settings::keep(&setup.dir, &ordering)?;
+        stored_settings::keep(&setup.dir, &ordering)?;
         let vote_key = Arc::new(VoteKey::derive(&pinned));
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        keyring.levels().hear(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
-        keyring.levels().hear_release(me, Some(Notice::among_members(&setup.limits)));
+        keyring.levels().record(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
+        keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.terms(),
@@ -300,11 +300,12 @@ impl Hosting {
             limits: MeshLimits::default(),
         })?;
         let (dir, journal_dir) = self.folders(id);
-        let (mut left_overs, queue) = resubmission::left_overs();
-        left_overs.settled = settled;
-        let kept = DirDisk::open(dir.join(LEFT_OVER)).context("cannot use the folder of what channels left over")?;
-        let kept = Arc::new(resubmission::Kept::open(Arc::new(kept), resubmission::KEPT_AFTER)?);
-        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&kept)));
+        let (mut resubmissions, queue) = resubmission::resubmissions();
+        resubmissions.settled = settled;
+        let spool =
+            DirDisk::open(dir.join(SPOOL_FOLDER)).context("cannot use the folder of what channels left over")?;
+        let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
+        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
         let group = group::start(GroupSetup {
             me,
@@ -324,13 +325,13 @@ impl Hosting {
             verify: setup.verify.clone(),
             hear: setup.hear.clone(),
             sign: setup.sign.clone(),
-            left_overs: left_overs.clone(),
+            left_overs: resubmissions.clone(),
             faults: setup.faults.clone(),
         });
         let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
-        // What a channel leaves over in its old group is passed on by a frontend of the new one.
+        // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = if self.collects() || is_successor {
             let host = Arc::clone(&group.sessions);
             let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
@@ -338,9 +339,9 @@ impl Hosting {
         } else {
             None
         };
-        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, left_over: kept });
+        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool });
         self.ended().remove(&id);
-        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, left_overs });
+        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions });
         Ok(hosted)
     }
 
@@ -374,7 +375,7 @@ impl HostedGroup {
         self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
     }
 
-    /// The members to which links stand in both directions, and this one.
+    /// This member and those that are linked with it in both directions.
     #[must_use]
     pub fn reached(&self) -> Voters {
         let mut reached = Voters::default();
@@ -412,8 +413,8 @@ fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
     Limits { instances_open_max: settings.window(), tentative: settings.is_tentative(), ..limits.clone() }
 }
 
-/// The folder, within that of a group, of what channels have left over and nobody takes yet.
-const LEFT_OVER: &str = "left-over";
+/// The folder of the resubmission spool, within that of a group.
+const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {
     let key = |consenter: &fabric_channel::Consenter| match &consenter.identity {

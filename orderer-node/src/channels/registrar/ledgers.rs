@@ -1,5 +1,4 @@
-//! The ledgers of this node's channels on disk: opened, and thrown away when a channel is
-//! removed.
+//! Manages the ledger folders of this node's channels.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +10,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 
 use super::join_block::JoinBlock;
-use super::store::Kept;
+use super::store::StoredJoins;
 use super::{Inner, Prepared};
 
 impl Inner {
@@ -19,7 +18,8 @@ impl Inner {
         self.data_dir.join("ledger").join(id.as_str())
     }
 
-    /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the loss of a disk.
+    /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the
+    /// loss of a disk.
     pub(super) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Ledger> {
         let dir = self.ledger_dir(id);
         let (ledger, damage) = Ledger::open_front(&dir)?;
@@ -30,7 +30,8 @@ impl Inner {
         Ok(ledger)
     }
 
-    /// Takes up these channels from the disk, each with its join block, side by side and in the same order. Takes long: not for a task.
+    /// Prepares these channels from their join blocks and ledgers in parallel, and returns them in the same order.
+    /// Blocks the thread.
     pub(super) fn prepare_all(&self, joined: Vec<(ChannelId, Bytes)>) -> Vec<(ChannelId, anyhow::Result<Prepared>)> {
         let (next, prepared) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(joined.len())));
         let prepare_some = || {
@@ -54,21 +55,21 @@ impl Inner {
         if prepared.is_ok() || ledger.damage().is_none() {
             return prepared;
         }
-        // It is in a file that was not read: now it will be.
+        // The damage is in a file that opening skipped. The next opening reads it.
         drop((prepared, ledger));
         self.prepare(join, 0, Arc::new(self.open_ledger(id)?))
     }
 
-    pub(super) fn finish_removals(&self, kept: &Kept) -> anyhow::Result<()> {
+    pub(super) fn finish_removals(&self, joins: &StoredJoins) -> anyhow::Result<()> {
         let dir = self.data_dir.join(REMOVED);
         if dir.exists() {
             std::fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
         }
-        kept.removing.iter().try_for_each(|id| self.finish_removal(id))
+        joins.removing.iter().try_for_each(|id| self.finish_removal(id))
     }
 
-    /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same name
-    /// even while somebody still reads from an open file.
+    /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same
+    /// name even while a reader still has a file open.
     pub(super) fn finish_removal(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.throw_away_ledger(id)?;
         Ok(self.store.end_removal(id)?)

@@ -1,40 +1,32 @@
-//! A channel moves to the group of other consenters (protocol.md, Succession).
+//! Moves a channel to the group of its new consenters (PROTOCOL.md#normal-phase).
 //!
 //! ```text
 //! the old group orders the config block -> its certificate is complete here -> the new group is started or joined
 //!    (envelopes are held from here ........................................ until enough of its members are in reach)
 //! ```
-//! The old group works on without the channel: what was acknowledged in it is ordered, and passed on to the new group
-//! ([`crate::execution::resubmission`]). A member that comes late finds its last blocks there. A node that is no consenter any more follows.
+//! The old group continues without the channel: it orders what it had acknowledged, which is then resubmitted to the
+//! new group ([`crate::execution::resubmission`]). A late member finds its last blocks there. A node that is no longer
+//! a consenter becomes a follower.
 
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwapOption;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Ledger, Tip};
-use blockcutter::Command;
-use blockcutter::config_block::without_signatures;
-use blockcutter::limits::{CONFIG_BLOCK_BYTES_MAX, ORDERED_DIGESTS_MAX};
-use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
-use bytes::Bytes;
+use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
-use fabric_proto::common::Block;
-use fabric_proto::metadata::last_config_index;
 use frontend_shim::channels::{Channel, ChannelState};
 use mod_smart::GroupId;
-use prost::Message as _;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::hosting::{Arrival, Joining};
 use super::join_block::{JoinBlock, signature_style};
+use super::opening::opening;
 use super::takeover::{ask_to_go_on, is_asking, is_taken_over};
-use super::{Entry, Inner, Ready, belief, lookout};
+use super::{Entry, Inner, Ready, block_policy, move_detection};
 use crate::channels::participation::ConsensusRelation;
-use crate::execution::joined::JoinedChannel;
-use crate::sessions::NewestConfig;
+use crate::execution::joined::{JoinedChannel, NewestConfig};
 
 impl Inner {
     /// Enters a channel that this node orders, and what its group has to know of it.
@@ -49,7 +41,7 @@ impl Inner {
         let is_taken_over = is_taken_over(mark, &ledger, span.founded_at.number);
         let opening = if is_taken_over { None } else { opening(&id, &ledger, &span)? };
         let opening = ArcSwapOption::new(opening.map(Arc::new));
-        if let Some(flaw) = belief::flaw(&config) {
+        if let Some(flaw) = block_policy::flaw(&config) {
             tracing::warn!(channel = %id, "{flaw}");
         }
         let served = match served {
@@ -71,7 +63,7 @@ impl Inner {
         let refusal = wait_for_refusal(inner.clone(), id.clone(), Arc::clone(&channel));
         let mut tasks =
             vec![AbortOnDropHandle::new(tokio::spawn(moving)), AbortOnDropHandle::new(tokio::spawn(refusal))];
-        let looking = lookout::look_out(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
+        let looking = move_detection::watch_for_move(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
         if !self.hosting.collects() {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));
@@ -90,7 +82,8 @@ impl Inner {
         Ok((Joining { config, group, membership, channels, former: Vec::new(), arrival }, channel))
     }
 
-    /// The groups that have ordered these stretches of a channel before, as far as they have worked here. `channel` is as it is ordered now.
+    /// The groups that have ordered these spans of a channel before, as far as they have worked here. `channel` is as
+    /// it is ordered now.
     pub(super) fn rejoin_former(
         &self,
         id: &ChannelId,
@@ -103,7 +96,7 @@ impl Inner {
         former.iter().enumerate().filter_map(rejoin).collect()
     }
 
-    /// With the last block that the group has ordered of the channel: it may not know that, if it was born again.
+    /// Tells the group its last block of the channel, which it does not know if it restarted from an empty state.
     fn rejoin_one(
         &self,
         id: &ChannelId,
@@ -130,7 +123,8 @@ impl Inner {
         Some(Joining { config, group, membership, channels, former, arrival })
     }
 
-    /// Brings a channel back to the groups that have ordered it before: members who come late find its old blocks there, with our signatures.
+    /// Attaches a channel to the groups that ordered it before, so that late members find its old blocks there, with
+    /// our signatures.
     pub(super) async fn rejoin_all_former(&self, id: &ChannelId, former: &[ConsenterSpan], channel: &JoinedChannel) {
         for joining in self.rejoin_former(id, former, Some(channel)) {
             let group = joining.group.id();
@@ -189,7 +183,7 @@ impl Joining {
     }
 }
 
-/// Says what operators should know of the channel's policy beside the settings of its group: now, and when it changes.
+/// Warns where the channel's policy does not suit its group's settings, now and after each change.
 async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
     let (mut sequences, mut said) = (channel.watch_sequence(), Vec::new());
     loop {
@@ -208,7 +202,7 @@ async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
     }
 }
 
-/// Where frontends serve clients they find out whether a channel takes envelopes; here its group does.
+/// Frontends normally find out whether a channel takes envelopes. Without one, the group's state decides.
 async fn open_without_clients(channel: Arc<JoinedChannel>) {
     let mut open = channel.open.subscribe();
     if open.wait_for(|is_open| *is_open).await.is_ok() {
@@ -216,11 +210,11 @@ async fn open_without_clients(channel: Arc<JoinedChannel>) {
     }
 }
 
-/// Shows a channel as failed whose group has another chain: an administrator removes it here, and joins the right one.
+/// Marks a channel as failed if its group has another chain. An administrator must remove it and join the right one.
 async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<JoinedChannel>) {
     channel.refused().await;
     let Some(inner) = inner.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
+    // In a new task, because this one is aborted when its entry is replaced.
     tokio::spawn(async move {
         let _change = inner.change.lock().await;
         let is_same = matches!(inner.entries().get(&id),
@@ -247,71 +241,8 @@ async fn wait_for_move(inner: Weak<Inner>, collects: bool, id: ChannelId, channe
         return;
     }
     let Some(inner) = inner.upgrade() else { return };
-    // Beside this task, which ends when its entry is replaced.
+    // In a new task, because this one is aborted when its entry is replaced.
     tokio::spawn(async move {
         inner.succeed(&id, &channel).await;
     });
-}
-
-/// How to ask the group of this stretch to open the channel. None if it has made blocks of it. Reads files.
-fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
-    let Tip { number, .. } = span.founded_at;
-    if span.moves > 0 && ledger.height() > number + 1 {
-        return Ok(None);
-    }
-    if span.moves > 0 {
-        return take_up_at(id, ledger, span.founded_at).map(Some);
-    }
-    let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-    Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
-}
-
-/// How to ask a group to go on with a channel after this block. Reads files.
-pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
-    let Tip { number, header_hash } = tip;
-    let read = |number: u64| -> anyhow::Result<Block> {
-        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-        Ok(Block::decode(stored.encoded())?)
-    };
-    if number == 0 {
-        let genesis = ledger.read(0)?.ok_or_else(|| anyhow::anyhow!("block 0 is not in the ledger"))?;
-        return Ok(Command::OpenChannel { channel: id.clone(), genesis: orderable(genesis.encoded())? });
-    }
-    let block = read(last_config_index(&read(number)?)?)?;
-    let data: Vec<Bytes> = block.entries().to_vec();
-    let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
-    let tip = blockcutter::Tip { number, header_hash };
-    Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
-}
-
-/// No group opens a channel with a larger one.
-fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
-    let bytes = config_block.len();
-    anyhow::ensure!(
-        bytes <= CONFIG_BLOCK_BYTES_MAX,
-        "its config block has {bytes} bytes, more than {CONFIG_BLOCK_BYTES_MAX}"
-    );
-    Ok(config_block)
-}
-
-/// The digests of the envelopes ordered last up to this block, oldest first: what a group begins to remember with. Reads
-/// files.
-fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
-    let mut newest_first = Vec::new();
-    for number in (1..=tip).rev() {
-        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-        let block = Block::decode(stored.encoded())?;
-        newest_first
-            .extend(block.entries().iter().rev().map(|envelope| EnvelopeDigest::from(Sha256::digest(envelope))));
-        if newest_first.len() >= ORDERED_DIGESTS_MAX {
-            break;
-        }
-    }
-    newest_first.truncate(ORDERED_DIGESTS_MAX);
-    let mut ordered = OrderedDigests::default();
-    // A chain of other orderers may hold an envelope twice.
-    for digest in newest_first.into_iter().rev() {
-        ordered.insert(digest);
-    }
-    Ok(ordered.iter().copied().collect())
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, released_target};
 
-/// The logger of a tracing target (a module path). What stands below an entry of the table keeps its own name there:
+/// The logger of a tracing target (a module path). A module below an entry of the table keeps its own name there:
 /// `orderer_node::mesh::dialer` is `orderer.common.cluster.dialer`.
 #[must_use]
 pub fn logger_of(module: &str) -> Cow<'_, str> {
@@ -33,19 +33,29 @@ const NODE_TARGETS: TargetTable = &[
     ("orderer_node::channels::catch_up", "orderer_node::block_catch_up"),
     ("orderer_node::channels::participation", "orderer_node::participation"),
     ("orderer_node::channels::registrar", "orderer_node::registrar"),
+    ("orderer_node::channels::registrar::follower_task", "orderer_node::registrar"),
+    ("orderer_node::channels::registrar::move_detection", "orderer_node::registrar::lookout"),
+    ("orderer_node::channels::registrar::role", "orderer_node::registrar"),
+    ("orderer_node::channels::registrar::startup", "orderer_node::registrar"),
     ("orderer_node::config::orderer_yaml", "orderer_node::orderer_yaml"),
     ("orderer_node::execution::application", "orderer_node::application"),
     ("orderer_node::execution::embedded", "orderer_node::embedded"),
     ("orderer_node::execution::group", "orderer_node::group"),
     ("orderer_node::execution::hosted", "orderer_node::effects"),
     ("orderer_node::execution::resubmission", "orderer_node::left_over"),
+    ("orderer_node::execution::resubmission::spool", "orderer_node::left_over::kept"),
+    ("orderer_node::node::connections", "orderer_node::node"),
     ("orderer_node::operations::disk_space", "orderer_node::room"),
     ("orderer_node::operations::http_server", "orderer_node::http_server"),
     ("orderer_node::operations::logging", "orderer_node::logging"),
+    ("orderer_node::sessions::block_server", "orderer_node::block_catch_up::door"),
     ("orderer_node::sessions::credential_store", "orderer_node::credential_store"),
+    ("orderer_node::sessions::inbound", "orderer_node::sessions"),
     ("replica_host::journal", "orderer_node::journal"),
     ("replica_host::keys::store", "orderer_node::vote_key_store"),
     ("replica_host::mesh", "orderer_node::mesh"),
+    ("replica_host::mesh::acceptor", "orderer_node::mesh::door"),
+    ("replica_host::mesh::inbound", "orderer_node::mesh::acceptor"),
     ("replica_host::net::listener", "orderer_node::listener"),
     ("replica_host::replica::checkpointing", "orderer_node::effects::keeping"),
     ("replica_host::replica::disk_thread", "orderer_node::disk_thread"),

@@ -1,4 +1,4 @@
-//! Families with their help and kind, samples with their labels; and the text format of Prometheus.
+//! The data model of metric families, with its Prometheus text format.
 
 use std::fmt::{Display, Write as _};
 
@@ -8,7 +8,6 @@ use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
 #[derive(Default)]
 pub(in crate::operations) struct Families(Vec<Family>);
 
-/// One family.
 pub(in crate::operations) struct Family {
     /// Its name, in the form of Prometheus.
     pub(in crate::operations) name: String,
@@ -120,7 +119,6 @@ impl Families {
         self.add(Kind::Histogram, name, help, samples);
     }
 
-    /// All families.
     pub(in crate::operations) fn list(&self) -> &[Family] {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! The level of a group, and who keeps it from rising.
+//! The level of a group, with the members that keep it from rising.
 
 use blockcutter::Level;
 use mod_smart::ReplicaId;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::channels::registrar::HostedGroup;
 
-/// Section `levels` holds one for each group at work.
+/// Section `levels` holds one for each running group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LevelReport {
     /// Its id, hexadecimal.
@@ -17,7 +17,7 @@ pub(super) struct LevelReport {
     members: Vec<MemberLevels>,
 }
 
-/// What a member has not said is missing.
+/// A field is missing if the member has not announced it.
 #[derive(Debug, Serialize, Deserialize)]
 struct MemberLevels {
     id: u32,
@@ -38,7 +38,7 @@ impl LevelReport {
             MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
         };
         let members = (0..).zip(host.group.consenters()).map(member).collect();
-        Self { group: hex::encode(hosted.id().0), level: host.judge.level().0, highest: Level::HIGHEST.0, members }
+        Self { group: hex::encode(hosted.id().0), level: host.validator.level().0, highest: Level::HIGHEST.0, members }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The report in typed parts, and its JSON form.
+//! The typed parts of the status report.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ pub struct NodeReport {
     pub client_side: StatusReport,
     /// What clients do, by channel.
     pub traffic: Vec<TrafficSnapshot>,
-    /// The groups at work.
+    /// The running groups.
     pub groups: Vec<GroupReport>,
-    /// The groups that order no channel of this node any more, by the first digits of their ids. Who of their members is
-    /// there is of no concern.
+    /// The groups that order no channel of this node any more, by the first digits of their ids. It does not matter
+    /// which of their members are up.
     pub resting: Vec<String>,
     /// What waits on the disk for the new groups of channels that moved.
     pub left_over: Vec<LeftOverReport>,
@@ -39,12 +39,12 @@ pub struct NodeReport {
     pub stages: StageReport,
 }
 
-/// What a channel has left over in a group, and its new one does not take yet.
+/// Spooled envelopes of a moved channel that its new group does not accept yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeftOverReport {
     /// The group, by the first digits of its id.
     pub group: String,
-    /// The channel.
+    /// The channel's name.
     pub channel: String,
     /// Ordered commands whose envelopes wait.
     pub commands: usize,
@@ -53,7 +53,7 @@ pub struct LeftOverReport {
 impl LeftOverReport {
     pub(super) fn all_of(hosted: &HostedGroup) -> impl Iterator<Item = Self> {
         let group = hosted.id().to_string();
-        let waiting = hosted.left_over.waiting().into_iter();
+        let waiting = hosted.spool.waiting().into_iter();
         waiting.map(move |(channel, commands)| Self { group: group.clone(), channel: channel.to_string(), commands })
     }
 }
@@ -61,7 +61,7 @@ impl LeftOverReport {
 /// What is told about one group.
 #[derive(Clone, Debug)]
 pub struct GroupReport {
-    /// Where its replica stands.
+    /// The status of its replica.
     pub ordering: OrderingReport,
     /// What was executed.
     pub execution: ApplicationCounts,

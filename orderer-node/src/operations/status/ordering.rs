@@ -1,4 +1,4 @@
-//! Where the replica of a group stands, and who else is in the group.
+//! The status of a group's replica, with the group's members.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -28,7 +28,7 @@ pub struct OrderingReport {
     pub settings: GroupSettings,
     /// Its members, in replica order.
     pub members: Vec<MemberReport>,
-    /// Do links stand in both directions with so many that they and we are a quorum?
+    /// Do we form a quorum with the members that are linked in both directions?
     pub has_quorum: bool,
     /// The regency our replica is in.
     pub regency: u64,
@@ -42,7 +42,7 @@ pub struct OrderingReport {
     pub is_silent: bool,
     /// Is it taking over a state, because the log no longer leads to that of the others?
     pub is_transferring: bool,
-    /// Who leads it.
+    /// The replica number of the leader.
     pub leader: u16,
     /// The last instance delivered here.
     pub delivered: u64,
@@ -60,9 +60,9 @@ pub struct OrderingReport {
     pub pending_bytes: usize,
     /// How long the one that waits longest has waited, in milliseconds.
     pub pending_age_ms: Option<u64>,
-    /// Frontend sessions that stand.
+    /// Open frontend sessions.
     pub sessions: usize,
-    /// Requests refused before the replica heard of them.
+    /// Requests refused before they reached the replica.
     pub requests_refused: u64,
     /// Misbehaviour seen.
     pub misbehaviour: Vec<MisbehaviourReport>,
@@ -80,7 +80,7 @@ pub struct MemberReport {
     pub address: String,
     /// Is it this node?
     pub is_us: bool,
-    /// Do links with it stand in both directions?
+    /// Is it linked with us in both directions?
     pub is_linked: bool,
     /// Votes of it that arrived here.
     pub votes: u64,
@@ -100,11 +100,11 @@ pub struct RegencyChangeReport {
 /// Something that no correct replica does, and how often it was seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MisbehaviourReport {
-    /// Who.
+    /// The replica that misbehaved.
     pub replica: u16,
-    /// What.
+    /// The kind of misbehaviour.
     pub what: String,
-    /// How often.
+    /// How often it was seen.
     pub count: u64,
 }
 
@@ -112,7 +112,7 @@ impl OrderingReport {
     pub(crate) fn of(status: &HostedGroup, channels: &Channels) -> Self {
         let (group, me) = (&status.group, status.me);
         let view = &group.sessions.view;
-        let standing = *group.replica.status.borrow();
+        let replica_status = *group.replica.status.borrow();
         let misbehaviour = group.replica.misbehaviour.read().into_iter();
         let links = status.mesh.counters();
         let joined = group.sessions.channels.list();
@@ -120,27 +120,27 @@ impl OrderingReport {
         let ordered: Vec<String> = ordered.map(|(id, _)| id.to_string()).collect();
         Self {
             group: hex::encode(view.group().0),
-            settings: group.sessions.terms.settings.clone(),
+            settings: group.sessions.parameters.settings.clone(),
             members: members(status, ordered.first().map_or("", String::as_str), channels, &links),
             channels: ordered,
             replica: me.0,
             replicas: view.n(),
             has_quorum: status.has_quorum(),
-            regency: standing.regency.0,
-            is_synced: standing.is_synced,
-            regency_change: standing.changed.map(RegencyChangeReport::of),
-            regency_changes: standing.changes.iter().map(|(reason, count)| (reason.to_owned(), count)).collect(),
-            is_silent: standing.is_silent,
-            is_transferring: standing.is_transferring,
-            leader: standing.leader.0,
-            delivered: standing.delivered.0,
-            progress_age_ms: standing.progressed.map(age_ms),
+            regency: replica_status.regency.0,
+            is_synced: replica_status.is_synced,
+            regency_change: replica_status.changed.map(RegencyChangeReport::of),
+            regency_changes: replica_status.changes.iter().map(|(reason, count)| (reason.to_owned(), count)).collect(),
+            is_silent: replica_status.is_silent,
+            is_transferring: replica_status.is_transferring,
+            leader: replica_status.leader.0,
+            delivered: replica_status.delivered.0,
+            progress_age_ms: replica_status.progressed.map(age_ms),
             checkpoint: group.replica.checkpoints.instances().last().map(|instance| instance.0),
             stable_checkpoint: group.replica.checkpoints.stable_instance().map(|instance| instance.0),
-            highest_claimed: standing.highest_claimed.0,
-            pending_requests: standing.pending_requests,
-            pending_bytes: standing.pending_bytes,
-            pending_age_ms: standing.pending_since.map(age_ms),
+            highest_claimed: replica_status.highest_claimed.0,
+            pending_requests: replica_status.pending_requests,
+            pending_bytes: replica_status.pending_bytes,
+            pending_age_ms: replica_status.pending_since.map(age_ms),
             sessions: group.sessions.table.count(),
             requests_refused: group.sessions.table.refused(),
             misbehaviour: misbehaviour

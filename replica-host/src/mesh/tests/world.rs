@@ -23,7 +23,7 @@ use crate::tls::{self, ALPN_MESH, ClientAuth, ServerTrust, Spki};
 
 pub(crate) const GROUP: GroupId = GroupId([7; 32]);
 
-/// Everything the channel configuration would say, and the private keys.
+/// Everything that the group's configuration would say, and the private keys.
 pub(crate) struct World {
     pub(crate) members: Vec<Member>,
     pub(crate) limits: MeshLimits,
@@ -44,7 +44,7 @@ pub(crate) struct Node {
     pub(crate) events: mpsc::Receiver<MeshEvent>,
     pub(crate) keyring: Arc<VoteKeys>,
     pub(crate) announcements: Arc<dyn Announcements>,
-    pub(crate) door: MeshAcceptor,
+    pub(crate) mesh_acceptor: MeshAcceptor,
     _running: AbortOnDropHandle<()>,
     _listener: ListenerHandle,
 }
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// What the channel configurations say from now on about a member: that it has this key and address.
+    /// Makes the configurations name this key and address for a member.
     pub(crate) fn tell(&self, member: u16, key: Spki, address: String) {
         let contact = Contact { address, server_key: key.clone(), client_key: key };
         let mut contacts = self.contacts.lock().unwrap();
@@ -156,17 +156,17 @@ impl World {
     }
 
     pub(crate) async fn start_with(&self, setup: MeshSetup) -> Node {
-        let (mesh_door, accepted) = acceptor(100);
-        let doors = Acceptors { mesh: Some(mesh_door), ..Acceptors::default() };
+        let (of_mesh, accepted) = acceptor(100);
+        let acceptors = Acceptors { mesh: Some(of_mesh), ..Acceptors::default() };
         let tls = tls::server_config(&setup.identity, &[ALPN_MESH], ClientAuth::Requested).unwrap();
         let listener = self.bind(setup.me.0).await;
-        let listener = listener.start(Security::Tls(tls), doors, ListenerLimits::default());
+        let listener = listener.start(Security::Tls(tls), acceptors, ListenerLimits::default());
         let (keyring, announcements) = (Arc::clone(&setup.keyring), Arc::clone(&setup.announcements));
         let (mesh, events) = Mesh::start(setup).unwrap();
-        let door = MeshAcceptor::new();
-        door.open(&mesh);
-        let running = AbortOnDropHandle::new(tokio::spawn(door.clone().run(accepted)));
-        Node { mesh, events, keyring, announcements, door, _running: running, _listener: listener }
+        let mesh_acceptor = MeshAcceptor::new();
+        mesh_acceptor.open(&mesh);
+        let running = AbortOnDropHandle::new(tokio::spawn(mesh_acceptor.clone().run(accepted)));
+        Node { mesh, events, keyring, announcements, mesh_acceptor, _running: running, _listener: listener }
     }
 
     async fn bind(&self, member: u16) -> Listener {
@@ -237,7 +237,7 @@ impl Node {
         timeout(Duration::from_secs(20), self.events.recv()).await.expect("an event in time").unwrap()
     }
 
-    /// Takes events until the links to these replicas stand.
+    /// Takes events until the links to these replicas are up.
     pub(crate) async fn connected(&mut self, replicas: impl IntoIterator<Item = u16>) {
         let mut missing: Vec<_> = replicas.into_iter().map(ReplicaId).collect();
         while !missing.is_empty() {
@@ -313,13 +313,13 @@ impl Fake {
     }
 
     /// The next frame; `None` when the connection is closed or broken.
-    pub(crate) async fn hear(&mut self) -> Option<frame::MeshFrame> {
+    pub(crate) async fn receive(&mut self) -> Option<frame::MeshFrame> {
         let frame = timeout(Duration::from_secs(20), self.reader.read_frame()).await.expect("a frame in time");
         frame.ok().flatten().map(|frame| frame::MeshFrame::decode(frame).unwrap())
     }
 
-    pub(crate) async fn hear_refusal(&mut self) -> String {
-        match self.hear().await {
+    pub(crate) async fn receive_refusal(&mut self) -> String {
+        match self.receive().await {
             Some(frame::MeshFrame::Refused(refusal)) => refusal.reason,
             other => panic!("{other:?}"),
         }
@@ -333,12 +333,12 @@ pub(crate) struct FakeListener {
 }
 
 impl FakeListener {
-    /// Takes the next link: hears the Hello and answers it.
+    /// Accepts the next link: reads the Hello and answers it.
     pub(crate) async fn accept(&self) -> Fake {
         let (stream, _) = self.tcp.accept().await.unwrap();
         let stream = tls::accept(stream, Arc::clone(&self.tls)).await.unwrap();
         let mut fake = Fake::over(FakeStream::Right(Box::new(stream)));
-        assert!(matches!(fake.hear().await, Some(frame::MeshFrame::Hello(_))));
+        assert!(matches!(fake.receive().await, Some(frame::MeshFrame::Hello(_))));
         fake.say(self.hello.clone()).await;
         fake
     }

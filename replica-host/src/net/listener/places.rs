@@ -1,9 +1,9 @@
-//! Who has a place among the open connections of a door, and who gives one up.
+//! Admission control: which connections of an acceptor stay open when there are too many.
 //!
-//! A place is given once it is known who asks. Members of a group come before frontends that are let in, and these before strangers, who
-//! have a few places in which they are told why they are refused. When there is none, somebody of the lowest standing leaves: whoever has
-//! most connections gives one up, that on which nothing has come for longest. So nobody can keep others out by coming first or by coming
-//! often, and whoever comes again is not kept out by the connection he has lost.
+//! A place is granted once the peer is identified. Members rank above admitted frontends, and these above strangers,
+//! which have a few places in which to be told why they are refused. When no place is free, the peer of the lowest
+//! priority with the most connections loses its longest idle one. So no peer can lock others out by connecting first or
+//! often, and a peer that reconnects is not locked out by its own dead connection.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,21 +16,21 @@ use futures::task::AtomicWaker;
 
 use crate::tls::Spki;
 
-/// What a visitor is to this node, by the key that it has proved to own.
+/// The rank of a peer, by the key that it has proved to own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    /// Nobody it knows.
+    /// An unknown peer.
     Stranger,
-    /// Somebody who is served here.
+    /// A peer that is served here.
     Client,
-    /// A member of a group, or a consenter of a channel.
+    /// A member of a group, or a node that the application ranks with them.
     Member,
 }
 
-/// A visitor, as far as its connections are counted together.
+/// A peer, as the unit by which connections are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Visitor {
-    pub(super) standing: Priority,
+pub(super) struct Peer {
+    pub(super) priority: Priority,
     pub(super) owner: Owner,
 }
 
@@ -43,7 +43,7 @@ pub(super) enum Owner {
     Address(IpAddr),
 }
 
-/// Bounds of a door.
+/// The bounds of an acceptor.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceLimits {
     /// Connections that may be open.
@@ -54,12 +54,12 @@ pub struct PlaceLimits {
     pub per_client_max: usize,
     /// Those of one member among them.
     pub per_member_max: usize,
-    /// Where nobody has more connections than the newcomer, one is given up only if nothing has come on it for so long.
+    /// If no peer has more connections than the newcomer, only one that has been idle this long is evicted.
     pub idle_after: Duration,
 }
 
 impl PlaceLimits {
-    /// So many connections, of whomever they are.
+    /// A bound on the total only.
     pub(super) const fn of(connections_max: usize) -> Self {
         Self {
             connections_max,
@@ -71,26 +71,26 @@ impl PlaceLimits {
     }
 }
 
-/// The places of a door.
+/// The places of an acceptor.
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
-    taken: Mutex<BTreeMap<Visitor, Vec<Arc<Presence>>>>,
+    taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
 }
 
 /// A place; it is free again when this is dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
-    visitor: Visitor,
+    peer: Peer,
     pub(super) presence: Arc<Presence>,
 }
 
 /// Whether a connection is alive, and whether it may stay.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
-    /// When something came last, in milliseconds since the first connection of this process.
-    heard_ms: AtomicU64,
+    /// When it last received something, in milliseconds since the first connection of this process.
+    last_read_ms: AtomicU64,
     is_dismissed: AtomicBool,
     /// Reading and writing may be done by two tasks.
     reader: AtomicWaker,
@@ -114,9 +114,9 @@ impl Places {
     }
 
     /// A place for a newcomer, if need be that of another.
-    pub(super) fn enter(self: &Arc<Self>, visitor: Visitor) -> Entrance {
+    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Entrance {
         let mut taken = self.lock();
-        let leaver = match self.who_leaves(&taken, &visitor) {
+        let leaver = match self.who_leaves(&taken, &peer) {
             Leaver::Nobody => None,
             Leaver::Of(owner) => Some(owner),
             Leaver::NobodyCan => return Entrance::Full,
@@ -126,54 +126,54 @@ impl Places {
             dismiss_idlest(&mut taken, &owner);
         }
         let presence = Arc::new(Presence::default());
-        presence.hear();
-        taken.entry(visitor.clone()).or_default().push(Arc::clone(&presence));
-        let place = Place { places: Arc::clone(self), visitor, presence };
+        presence.touch();
+        taken.entry(peer.clone()).or_default().push(Arc::clone(&presence));
+        let place = Place { places: Arc::clone(self), peer, presence };
         if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
     }
 
-    fn who_leaves(&self, taken: &BTreeMap<Visitor, Vec<Arc<Presence>>>, visitor: &Visitor) -> Leaver {
-        let own = taken.get(visitor).map_or(0, Vec::len);
-        let own_max = match visitor.standing {
+    fn who_leaves(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Leaver {
+        let own = taken.get(peer).map_or(0, Vec::len);
+        let own_max = match peer.priority {
             Priority::Stranger => self.limits.strangers_max,
             Priority::Client => self.limits.per_client_max,
             Priority::Member => self.limits.per_member_max,
         };
         if own > 0 && own >= own_max {
-            return Leaver::Of(visitor.clone());
+            return Leaver::Of(peer.clone());
         }
-        let strangers = taken.iter().filter(|(other, _)| other.standing == Priority::Stranger);
+        let strangers = taken.iter().filter(|(other, _)| other.priority == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
         let lacks_room = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
-        let is_one_too_many = visitor.standing == Priority::Stranger && strangers >= self.limits.strangers_max;
+        let is_one_too_many = peer.priority == Priority::Stranger && strangers >= self.limits.strangers_max;
         if !lacks_room && !is_one_too_many {
             return Leaver::Nobody;
         }
-        let Some(lowest) = taken.keys().next().map(|other| other.standing) else { return Leaver::NobodyCan };
-        // Members may lie, too: beyond the places that they need they are clients like others.
-        if lowest.min(visitor.standing) > Priority::Stranger
+        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };
+        // Members can be malicious too: beyond the places that they need, they rank as clients.
+        if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
-            && busiest.standing == Priority::Member
+            && busiest.priority == Priority::Member
             && places.len() > PREFERRED_PLACES_MAX
         {
-            return Leaver::Of(if places.len() >= own + 2 { busiest } else { visitor }.clone());
+            return Leaver::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
         }
-        if lowest > visitor.standing {
+        if lowest > peer.priority {
             return Leaver::NobodyCan;
         }
-        let of_lowest = || taken.iter().filter(|(other, _)| other.standing == lowest);
+        let of_lowest = || taken.iter().filter(|(other, _)| other.priority == lowest);
         let Some((busiest, most)) = of_lowest().map(|(other, places)| (other, places.len())).max_by_key(|it| it.1)
         else {
             return Leaver::NobodyCan;
         };
-        // One more or less must not be a reason to take places from each other for ever.
-        if lowest < visitor.standing || most >= own + 2 {
+        // A difference of one must not make peers evict each other for ever.
+        if lowest < peer.priority || most >= own + 2 {
             return Leaver::Of(busiest.clone());
         }
         let now = now_ms();
         let idlest =
             |places: &[Arc<Presence>]| places.iter().map(|presence| presence.idle(now)).max().unwrap_or_default();
-        let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == visitor);
+        let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == peer);
         let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
         match idlest {
             Some((other, idle)) if idle >= self.limits.idle_after => Leaver::Of(other.clone()),
@@ -181,19 +181,19 @@ impl Places {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Visitor, Vec<Arc<Presence>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Peer, Vec<Arc<Presence>>>> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Who has to give up a place.
+/// The peer that has to give up a place.
 enum Leaver {
     Nobody,
-    Of(Visitor),
+    Of(Peer),
     NobodyCan,
 }
 
-fn dismiss_idlest(taken: &mut BTreeMap<Visitor, Vec<Arc<Presence>>>, owner: &Visitor) {
+fn dismiss_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
     let Some(places) = taken.get_mut(owner) else { return };
     let now = now_ms();
     let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
@@ -208,10 +208,10 @@ fn dismiss_idlest(taken: &mut BTreeMap<Visitor, Vec<Arc<Presence>>>, owner: &Vis
 impl Drop for Place {
     fn drop(&mut self) {
         let mut taken = self.places.lock();
-        let Some(places) = taken.get_mut(&self.visitor) else { return };
+        let Some(places) = taken.get_mut(&self.peer) else { return };
         places.retain(|presence| !Arc::ptr_eq(presence, &self.presence));
         if places.is_empty() {
-            taken.remove(&self.visitor);
+            taken.remove(&self.peer);
         }
     }
 }
@@ -226,9 +226,9 @@ impl Owner {
 }
 
 impl Presence {
-    /// Something has come.
-    pub(super) fn hear(&self) {
-        self.heard_ms.store(now_ms(), Ordering::Relaxed);
+    /// Notes that something was received.
+    pub(super) fn touch(&self) {
+        self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
 
     /// Has the place gone to another? If not, the task of `waker` learns when it does.
@@ -247,7 +247,7 @@ impl Presence {
     }
 
     fn idle(&self, now_ms: u64) -> Duration {
-        Duration::from_millis(now_ms.saturating_sub(self.heard_ms.load(Ordering::Relaxed)))
+        Duration::from_millis(now_ms.saturating_sub(self.last_read_ms.load(Ordering::Relaxed)))
     }
 }
 
@@ -263,7 +263,7 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Places of one visitor for which its standing counts: a session and some readers for each of several groups.
+/// Places of one peer for which its priority counts: a session and some readers for each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
 /// Twice as long as a frontend is ever silent.
@@ -274,17 +274,17 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 mod tests {
     use super::*;
 
-    fn visitor(standing: Priority, number: u8) -> Visitor {
+    fn peer(priority: Priority, number: u8) -> Peer {
         let key = Spki::from_der(vec![number].into());
-        Visitor { standing, owner: Owner::Key(key) }
+        Peer { priority, owner: Owner::Key(key) }
     }
 
     fn limits(idle_after: Duration) -> PlaceLimits {
         PlaceLimits { connections_max: 4, strangers_max: 2, per_client_max: 3, per_member_max: 3, idle_after }
     }
 
-    fn enter(places: &Arc<Places>, standing: Priority, number: u8) -> Option<Place> {
-        match places.enter(visitor(standing, number)) {
+    fn enter(places: &Arc<Places>, priority: Priority, number: u8) -> Option<Place> {
+        match places.enter(peer(priority, number)) {
             Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
             Entrance::Full => None,
         }
@@ -305,7 +305,7 @@ mod tests {
         let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert!(matches!(places.enter(visitor(Priority::Stranger, 0)), Entrance::Free(_)));
+        assert!(matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_)));
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
         assert!(enter(&places, Priority::Client, 9).is_none(), "they have only just come");
         std::thread::sleep(Duration::from_millis(60));
         for place in [&early[0], &early[1], &early[3]] {
-            place.presence.hear();
+            place.presence.touch();
         }
         let newcomer = enter(&places, Priority::Client, 9).unwrap();
         assert!(stays(&newcomer));

@@ -1,4 +1,4 @@
-//! The blocks of one section: asked for ahead, judged side by side, stored one after the other.
+//! The pipeline that takes the blocks of one section from a source into the ledger.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,11 +10,12 @@ use mod_smart::ReplicaId;
 use replica_host::work_pool::WorkPool;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{ChannelCatchUp, Failure, out_of_place};
-use crate::channels::catch_up::flow::{Flow, Judgement};
+use super::{ChannelCatchUp, out_of_place};
+use crate::channels::catch_up::failure::Failure;
+use crate::channels::catch_up::flow::{Flow, VerifyResult};
 use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
-use crate::channels::catch_up::store::{BlockStore, Refused, Rules, Stored};
+use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
 use crate::fault::Fault;
 
 impl ChannelCatchUp {
@@ -23,47 +24,48 @@ impl ChannelCatchUp {
         while self.ledger.height() <= section.top() {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
-                Err(Failure::Unclear) => self.hear_all(self.ledger.height()..section.top() + 1).await,
+                Err(Failure::Unclear) => self.collect_votes(self.ledger.height()..section.top() + 1).await,
                 Err(failure) => self.leave(failure)?,
             }
         }
         Ok(())
     }
 
-    /// Hears from one source after the other what these blocks are signed over, until that is clear. Whoever fails is asked once more.
-    async fn hear_all(&mut self, blocks: Range<u64>) {
-        // The answers to what was asked ahead are for nothing.
+    /// Asks one source after another for the metadata values of these blocks, until the values are known. A source that
+    /// fails is asked once more.
+    async fn collect_votes(&mut self, blocks: Range<u64>) {
+        // The answers to pipelined requests are no longer needed.
         self.hang_up();
         let mut failed: Vec<usize> = (0..self.shared.sources.len()).collect();
-        for round in 0..HEARD_ROUNDS {
+        for round in 0..VOTE_ROUNDS {
             if round > 0 && !failed.is_empty() {
                 sleep(self.shared.limits.silent_avoided).await;
             }
             for source in std::mem::take(&mut failed) {
-                let Some(from) = self.store.opinions.first_unclear(blocks.clone()) else { return };
-                if self.hear(source, from..blocks.end).await.is_none() {
+                let Some(from) = self.store.votes.first_unclear(blocks.clone()) else { return };
+                if self.ask_for_votes(source, from..blocks.end).await.is_none() {
                     failed.push(source);
                 }
             }
         }
-        self.store.opinions.settle(blocks);
+        self.store.votes.settle(blocks);
     }
 
     /// None if the source gives nothing, or not in time.
-    async fn hear(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
+    async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
         let (source, group) = (&self.shared.sources[source], self.shared.group.id());
         let beginning = async { Reading::begin(source.dial().await?, group).await };
-        let mut reading = timeout(self.patience, beginning).await.ok()?.ok()?;
+        let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
         while !blocks.is_empty() {
             let (from, count) = (blocks.start, (blocks.end - blocks.start).min(BLOCKS_MAX as u64) as u16);
             let (ask, until) =
-                (Ask::Blocks { channel: self.channel.clone(), from, count }, Instant::now() + self.patience);
+                (Ask::Blocks { channel: self.channel.clone(), from, count }, Instant::now() + self.answer_timeout);
             timeout_at(until, reading.ask(&ask)).await.ok()?.ok()?;
             while let Told::Block(given) = timeout_at(until, reading.next()).await.ok()?.ok()? {
                 if given.number != blocks.start || blocks.is_empty() {
                     return None;
                 }
-                self.store.opinions.hear(given.number, source.record().replica(), &given.signatures);
+                self.store.votes.record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
             if blocks.start == from {
@@ -80,14 +82,14 @@ impl ChannelCatchUp {
         let rules = off_task(&self.store, move |store| store.rules_after(from - 1)).await??;
         let mut flow = Flow::new(from, rules);
         let taken = self.take(section, &mut flow).await;
-        // What came before something failed is as good as ever.
-        while let Some(judged) = flow.judged().await {
-            self.put(&mut flow, judged).await?;
+        // Blocks that arrived before a failure are still valid.
+        while let Some(verified) = flow.verified().await {
+            self.put(&mut flow, verified).await?;
         }
         taken
     }
 
-    /// Asks, hears and stores until nothing more is asked of this source.
+    /// Requests, receives and stores until no request to this source is outstanding.
     async fn take(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         loop {
             self.ask_ahead(section, flow).await?;
@@ -97,16 +99,16 @@ impl ChannelCatchUp {
             let (since, is_listening) = (Instant::now(), flow.has_room());
             tokio::select! {
                 told = self.next(flow.until()), if is_listening => self.on_told(section, flow, told)?,
-                Some(judged) = flow.judged() => {
+                Some(verified) = flow.verified() => {
                     let away_since = if is_listening { Instant::now() } else { since };
-                    self.put(flow, judged).await?;
+                    self.put(flow, verified).await?;
                     flow.forgive(away_since.elapsed());
                 }
             }
         }
     }
 
-    /// Asks for as much as may be asked for ahead. Another source is asked when nothing is left to come from this one.
+    /// Fills the pipeline. The source changes only when nothing more is expected from the current one.
     async fn ask_ahead(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         while let Some(blocks) = flow.next_ask(section.top(), self.usual_block_bytes) {
             if !flow.is_under_way() {
@@ -116,7 +118,7 @@ impl ChannelCatchUp {
             }
             let count = (blocks.end - blocks.start) as u16;
             self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
-            flow.on_asked(blocks, Instant::now(), self.patience);
+            flow.on_asked(blocks, Instant::now(), self.answer_timeout);
         }
         Ok(())
     }
@@ -135,31 +137,31 @@ impl ChannelCatchUp {
         let expected = section.expected(given.number).filter(|expected| flow.awaits(expected.number));
         let expected = expected.ok_or_else(out_of_place)?;
         let bytes = given.body.len();
-        // Leaning towards the large ones.
+        // The estimate is biased towards large blocks.
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
-        let judging = tokio::spawn(judge(verify, store, rules, expected, (given, source)));
-        flow.on_block(bytes, judging.map(|judged| judged.unwrap_or_else(|_| Err(ended()))).boxed());
+        let verifying = tokio::spawn(verify_block(verify, store, rules, expected, (given, source)));
+        flow.on_block(bytes, verifying.map(|verified| verified.unwrap_or_else(|_| Err(ended()))).boxed());
         Ok(())
     }
 
     fn on_end(&mut self, flow: &mut Flow, end: u64) -> Result<(), Failure> {
-        let answered = flow.on_end(end, Instant::now(), self.patience).ok_or_else(out_of_place)?;
+        let answered = flow.on_end(end, Instant::now(), self.answer_timeout).ok_or_else(out_of_place)?;
         if answered.blocks == 0 {
             return Err(Failure::Lacks);
         }
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
-        self.patience = (self.patience / 2).max(self.shared.limits.patience_min);
+        self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.patience_min);
         if answered.is_cut_short {
-            // The answers to the asks behind it would be for nothing.
+            // The answers to the requests behind it are no longer needed.
             self.hang_up();
         }
         Ok(())
     }
 
     /// Stores a block, and those after it that are ready as well.
-    async fn put(&mut self, flow: &mut Flow, first: Judgement) -> Result<(), Failure> {
+    async fn put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
         let outcome = self.try_put(flow, first).await;
         if outcome.is_err() {
             flow.forget();
@@ -167,7 +169,7 @@ impl ChannelCatchUp {
         outcome
     }
 
-    async fn try_put(&mut self, flow: &mut Flow, first: Judgement) -> Result<(), Failure> {
+    async fn try_put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
         let (blocks, refused) = flow.ready(first);
         let rules = Arc::clone(&flow.rules);
         let put = off_task(&self.store, move |store| store.put(blocks, rules)).await?;
@@ -176,7 +178,7 @@ impl ChannelCatchUp {
             self.on_stored(stored);
         }
         put.outcome?;
-        refused.map_or(Ok(()), |refused| Err(refused.into()))
+        refused.map_or(Ok(()), Err)
     }
 
     fn on_stored(&mut self, stored: &Stored) {
@@ -190,40 +192,30 @@ impl ChannelCatchUp {
     }
 }
 
-/// How often a source that gives nothing is asked what blocks are signed over.
-const HEARD_ROUNDS: usize = 2;
+/// How often a failing source is asked for metadata values.
+const VOTE_ROUNDS: usize = 2;
 
-/// Hashing and verifying costs more processor time than anything else here, and one block does not need another for it.
-async fn judge(
+/// Hashing and verifying cost most of the processor time here, and blocks are independent of each other.
+async fn verify_block(
     verify: WorkPool,
     store: Arc<BlockStore>,
     rules: Arc<Rules>,
     expected: Expected,
     (given, source): (GivenBlock, ReplicaId),
-) -> Judgement {
+) -> VerifyResult {
     let _room = verify.room().await.ok_or_else(ended)?;
-    verify.run(move || store.judge(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
+    verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
 }
 
-/// Files are read and written beside the task.
+/// Runs file I/O on a blocking thread.
 async fn off_task<T: Send + 'static>(
     store: &Arc<BlockStore>,
     work: impl FnOnce(&BlockStore) -> T + Send + 'static,
-) -> Result<T, Refused> {
+) -> Result<T, Failure> {
     let store = Arc::clone(store);
     tokio::task::spawn_blocking(move || work(&store)).await.map_err(|_| ended())
 }
 
-fn ended() -> Refused {
-    Refused::Fault(Fault::Ended("block catch-up"))
-}
-
-impl From<Refused> for Failure {
-    fn from(refused: Refused) -> Self {
-        match refused {
-            Refused::Lie(complaint) => Self::Lie(complaint),
-            Refused::Unclear => Self::Unclear,
-            Refused::Fault(fault) => Self::Ours(fault),
-        }
-    }
+fn ended() -> Failure {
+    Failure::Ours(Fault::Ended("block catch-up"))
 }

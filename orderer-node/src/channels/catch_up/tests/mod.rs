@@ -54,7 +54,8 @@ async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_
     assert!(report.channels.is_empty());
     assert_eq!((report.sources[0].name.as_str(), report.sources[0].wrong_bodies), ("replica 1", 1));
     assert!(report.sources[1..].iter().all(|honest| honest.wrong_bodies + honest.silent_bodies == 0), "{report:?}");
-    // Links and signatures are read once more and never stored; all else is judged, or what pipes and buffers hold.
+    // Links and signatures are read once more and never stored; all else is being verified, or what pipes and buffers
+    // hold.
     let beside_bodies = count.read() - 10_000 * ENTRY_BYTES as u64;
     assert!(count.most() < beside_bodies + (512 << 10), "{} bytes in flight", count.most());
 }
@@ -127,7 +128,7 @@ async fn what_came_before_a_connection_broke_is_stored() {
     assert_eq!(node.catch_up.report().retries, 2, "three blocks each time");
 }
 
-/// Each liar is asked first, and everybody else is honest.
+/// Each malicious source is asked first; all others are honest.
 async fn with_liar(manners: Manners, held_against_it: impl Fn(&frontend_shim::links::counters::NodeCounters) -> u64) {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
@@ -477,7 +478,7 @@ async fn what_others_made_is_stored_without_the_signatures_that_a_source_has_add
 async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a_peer_would_take_it() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
-    // Nobody of the others has certified what came after.
+    // None of the others has certified what came after.
     world.grow(&truth, 100, 60);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     let tip = truth.tip().unwrap();
@@ -488,7 +489,7 @@ async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a
     assert_eq!(node.catch_up.report().sources[0].wrong_signatures, 0);
 }
 
-/// Found by reading: a node that came back signed what nobody else did, and with one member silent no later block was certified.
+/// A returning node must sign the same value as the others, or no later block is certified while one member is silent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_without_a_certificate_is_signed_over_what_its_makers_signed_whoever_lies_about_it() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! A group of four with a chain of signed blocks, nodes that give it out as real ones do, and nodes that lie.
+//! A group of four with a chain of signed blocks, served by honest or malicious nodes.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,14 +44,14 @@ pub(crate) struct World {
     pub(super) genesis: Bytes,
     pub(crate) config: ChannelConfig,
     pub(crate) group: Arc<OrderingGroup>,
-    /// Who the members are in TLS.
+    /// The members' TLS identities.
     pub(crate) tls: Vec<TlsIdentity>,
     profile: GenesisProfile,
     organizations: [Organization; 2],
     signers: Vec<BlockSigner>,
     folder: TempDir,
     ledgers: AtomicU64,
-    /// Groups go on for as long as somebody could tell them of configurations.
+    /// Groups go on for as long as their sender of configurations lives.
     in_force: Mutex<Vec<InForce>>,
 }
 
@@ -205,7 +205,7 @@ impl World {
         ledger.certify(number, signatures_slot(value.clone(), replicas.iter().map(sign).collect())).unwrap();
     }
 
-    /// Our node over this ledger, with these replicas to read from, and little patience.
+    /// Our node over this ledger, with these replicas to read from, and short timeouts.
     pub(super) fn node(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>) -> Node {
         let limits = CatchUpLimits {
             patience_min: Duration::from_millis(300),
@@ -243,12 +243,12 @@ impl World {
         let disk = DirDisk::open(self.folder.path().join(format!("frontends{replica}"))).unwrap();
         let credentials = CredentialStore::open(Arc::new(disk), self.group.id(), &keyring).unwrap();
         let joined = self.joined(replica, ledger, self.config.clone());
-        let (in_force, judge) = BodyValidator::new(Verification::Full);
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
         self.in_force.lock().unwrap().push(in_force);
         Arc::new(SessionHost {
             me: ReplicaId(replica),
             view: self.group.view().clone(),
-            terms: self.group.terms(),
+            parameters: self.group.terms(),
             group: Arc::clone(&self.group),
             members,
             configured: tokio::sync::watch::Sender::new(0),
@@ -259,7 +259,7 @@ impl World {
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),
             verify: WorkPool::start("verify", 1, 16).unwrap(),
-            judge,
+            validator,
             inbox: idle_replica(),
             table: Arc::new(SessionTable::default()),
         })
@@ -281,7 +281,7 @@ impl World {
         })
     }
 
-    /// The ledger holds the same chain as the other one up to here, and every certificate is one that peers believe.
+    /// The ledger holds the same chain as the other one up to here, and every certificate is one that peers accept.
     pub(super) fn check(&self, ledger: &Ledger, truth: &Ledger, height: u64) {
         let verifier = BlockVerifier::new(&self.config);
         for number in 1..height {

@@ -1,4 +1,4 @@
-//! How a group is stopped while the node goes on, and started again. When, is told in `registrar/rest.rs`.
+//! The shutdown and restart of one group in a running node. `registrar/idle_groups.rs` decides when.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use replica_host::net::directory::Directory;
 use replica_host::replica::CHECKPOINTS;
 use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, LEFT_OVER, Membership, Running};
+use super::{HostedGroup, Hosting, Membership, Running, SPOOL_FOLDER};
 use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
 
@@ -28,11 +28,11 @@ pub(super) struct Origin {
     pub(super) channels: JoinedChannels,
     /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
     pub(super) directory: Arc<Directory>,
-    /// What was left over up to this instance has been passed on.
+    /// The envelopes up to this instance have been resubmitted.
     pub(super) settled: InstanceId,
 }
 
-/// A group that has ended, and is started for those who ask.
+/// A group that has ended and restarts on demand.
 #[derive(Debug)]
 pub(super) struct OnCall {
     pub(super) origin: Origin,
@@ -55,17 +55,17 @@ impl Hosting {
         }
     }
 
-    /// Is anything that channels have left over in this group not passed on yet?
-    pub(in crate::channels::registrar) fn has_left_overs(&self, hosted: &HostedGroup) -> bool {
-        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.left_overs.is_under_way());
-        is_under_way || !hosted.left_over.waiting().is_empty()
+    /// Does this group have envelopes that are not resubmitted yet?
+    pub(in crate::channels::registrar) fn has_resubmissions(&self, hosted: &HostedGroup) -> bool {
+        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way());
+        is_under_way || !hosted.spool.waiting().is_empty()
     }
 
-    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing left to do for the
-    /// instances up to `settled`.
+    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing
+    /// left to do for the instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
-        let Some(Running { hosted, origin, left_overs }) = self.groups().remove(&group) else { return };
-        let (origin, standing) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
+        let Some(Running { hosted, origin, resubmissions }) = self.groups().remove(&group) else { return };
+        let (origin, replica_status) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
         self.ended().insert(group, on_call);
@@ -76,22 +76,22 @@ impl Hosting {
             frontend.stop().await;
         }
         hosted.mesh.close();
-        drop((hosted, left_overs));
-        match tokio::time::timeout(ENDED_WITHIN, self.unlocked(group)).await {
+        drop((hosted, resubmissions));
+        match tokio::time::timeout(END_TIMEOUT, self.unlocked(group)).await {
             Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
             Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
         }
         // Something may have come at the last moment.
-        let last = *standing.borrow();
+        let last = *replica_status.borrow();
         if last.pending_requests > 0 || last.delivered > settled {
             self.start_again(group).await;
         }
     }
 
-    /// Starts the groups that were asked for since the last call, unless they have ended less than this time ago.
-    pub(in crate::channels::registrar) async fn start_wanted(&self, deaf_for: Duration) {
+    /// Restarts the groups that were requested since the last call, unless they ended less than `restart_delay` ago.
+    pub(in crate::channels::registrar) async fn start_wanted(&self, restart_delay: Duration) {
         let wanted = |on_call: &mut OnCall| {
-            (on_call.mesh.take_knock() && on_call.since.elapsed() >= deaf_for).then(|| {
+            (on_call.mesh.take_knock() && on_call.since.elapsed() >= restart_delay).then(|| {
                 on_call.since = Instant::now();
                 on_call.mesh.group()
             })
@@ -104,7 +104,7 @@ impl Hosting {
 
     /// What a group that has ended would be started with.
     pub(super) fn on_call(&self, group: GroupId) -> Option<Origin> {
-        // Without its folder it would be born again.
+        // Without its folder it would start from an empty state.
         Some(self.ended().get(&group)?.as_ref()?.origin.clone()).filter(|_| self.has_worked(group))
     }
 
@@ -130,7 +130,7 @@ impl Hosting {
             folder.exists() && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
         };
         let (dir, journal) = self.folders(group);
-        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(LEFT_OVER)] {
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {
             while is_locked(&folder) {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
@@ -138,7 +138,7 @@ impl Hosting {
     }
 }
 
-/// Longer than a request waits for its configuration, or a left-over for its new group.
-const ENDED_WITHIN: Duration = Duration::from_secs(30);
+/// Longer than a request waits for its configuration, or a resubmission for its new group.
+const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);

@@ -1,7 +1,8 @@
 //! A channel takes its level along when it moves.
 //!
-//! Members that come with the channel say which level it had. Whoever hears that from so many that one of them is correct says it too, and consents to
-//! that level whatever its own setting is. The group then rises as any other does, so a member whose release lacks the level still holds it back.
+//! Members that come with the channel announce which level it had. A member that receives this from `f + 1` members
+//! announces it too, and consents to that level whatever its own setting is. The group then rises as usual, so a member
+//! whose release lacks the level still holds it back.
 
 use std::path::{Path, PathBuf};
 
@@ -27,11 +28,11 @@ impl Hosting {
             }
             tracing::info!(%group, %level, "a channel has brought its level along, and this node consents to it");
             let notice = LevelNotice::inheriting(group, hosted.me, (self.level, level), &pinned);
-            hosted.group.sessions.keyring.levels().hear(hosted.me, Some(notice));
+            hosted.group.sessions.keyring.levels().record(hosted.me, Some(notice));
         }
     }
 
-    /// What was inherited before this start. If that is lost, the others tell it again.
+    /// The level inherited before this start. If the file is lost, the others announce it again.
     pub(super) fn inherited(&self, group: GroupId) -> Level {
         let text = std::fs::read_to_string(self.inheritance_folder(group).join(FILE)).unwrap_or_default();
         text.trim().parse().map_or(Level::FIRST, Level).clamp(Level::FIRST, Level::HIGHEST)
@@ -45,7 +46,7 @@ impl Hosting {
 impl Running {
     fn newly_inherited(&self) -> Option<Level> {
         let host = &self.hosted.group.sessions;
-        if self.origin.group.moves() == 0 || host.judge.level() == Level::HIGHEST {
+        if self.origin.group.moves() == 0 || host.validator.level() == Level::HIGHEST {
             return None;
         }
         let channels = host.channels.list();
@@ -54,7 +55,7 @@ impl Running {
         // They may move on before this group has risen.
         here.clone().for_each(|channel| channel.served.level().carry(said(host.me)));
         let level = here.map(|channel| channel.served.level().carried()).max()?.max(Level::vouched(&host.view, said));
-        (level > said(host.me).max(host.judge.level())).then_some(level)
+        (level > said(host.me).max(host.validator.level())).then_some(level)
     }
 }
 

@@ -1,6 +1,8 @@
-//! What cannot be passed on for now, on the disk. It holds back no checkpoint there: the old group still orders its other channels.
+//! The on-disk spool of envelopes that cannot be resubmitted yet.
 //!
-//! One file holds what one command has left over, as that command, behind a checksum. It goes once the channel has taken it.
+//! Spooled envelopes hold back no checkpoint, which matters because the old group still orders its other channels. Each
+//! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,14 +17,14 @@ use sha2::{Digest as _, Sha256};
 
 use super::Envelopes;
 
-/// The folder of one group. Everything in here reads or writes files.
+/// The spool folder of one group. Its methods do file I/O.
 #[derive(Debug)]
-pub struct Kept {
+pub struct Spool {
     /// How long a new group may take before something waits here, and how often it is tried from here.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
     files: Mutex<BTreeMap<u64, File>>,
-    /// The number of the next one. Held by whoever writes it.
+    /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
 }
 
@@ -30,12 +32,12 @@ pub struct Kept {
 struct File {
     channel: ChannelId,
     bytes: u64,
-    /// Of all its bytes: after a restart the same comes up again.
+    /// Of the whole file, because a restart replays the same envelopes.
     digest: [u8; 32],
 }
 
-impl Kept {
-    /// Opens the folder. Files that nobody can read are left where they are: the other members pass on what is in them.
+impl Spool {
+    /// Opens the folder. Unreadable files are left alone: the other members resubmit their content.
     ///
     /// # Errors
     /// The disk fails.
@@ -66,7 +68,7 @@ impl Kept {
         waiting
     }
 
-    /// Makes envelopes durable. Says no where there are too many already.
+    /// Makes envelopes durable. Returns false if the spool is full.
     pub(super) fn keep(&self, envelopes: &Envelopes) -> Result<bool, DiskError> {
         let encoded = encode(envelopes);
         let new = File::new(envelopes.channel.clone(), &encoded);
@@ -76,7 +78,7 @@ impl Kept {
             if files.values().any(|file| file.digest == new.digest) {
                 return Ok(true);
             }
-            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > KEPT_BYTES_MAX {
+            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > SPOOL_BYTES_MAX {
                 return Ok(false);
             }
         }
@@ -100,7 +102,8 @@ impl Kept {
         Ok(read(&*self.disk, number)?.map(|(envelopes, _)| envelopes))
     }
 
-    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on twice and ordered once.
+    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on
+    /// twice and ordered once.
     pub(super) fn remove(&self, number: u64) -> Result<(), DiskError> {
         self.disk.remove(&name_of(number))?;
         self.files().remove(&number);
@@ -135,7 +138,7 @@ fn encode(envelopes: &Envelopes) -> Bytes {
 fn read(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
     let file = disk.open(&name_of(number))?;
     let length = file.len()?;
-    if length > KEPT_BYTES_MAX {
+    if length > SPOOL_BYTES_MAX {
         return Ok(None);
     }
     let mut bytes = vec![0; length as usize];
@@ -156,8 +159,8 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
     }
 }
 
-/// Bytes that one group may keep so. What is beyond them holds back its checkpoints.
-const KEPT_BYTES_MAX: u64 = 1 << 30;
+/// Bytes that one group may spool. Envelopes beyond this hold back its checkpoints.
+const SPOOL_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";
 const NEW: &str = "new";

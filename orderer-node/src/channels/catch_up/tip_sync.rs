@@ -1,8 +1,8 @@
-//! Coming to the height of the others before the group orders anything of a channel.
+//! Fetches the other members' later blocks before a group takes a channel over.
 //!
-//! Orderers of Fabric do not all end at the same block. What one of them has may have been delivered to peers, so a node that
-//! takes the place of one asks every other member for the blocks after its own newest one. No header is known by its hash
-//! here: a block is taken if a peer would take it, by its signature set under the configuration in force.
+//! Fabric's orderers do not all stop at the same block, and a block that one of them has may have reached peers. So a
+//! node that replaces one asks every other member for the blocks after its own newest. No header hash is known in
+//! advance: a block is accepted if a peer would accept it, by its signature set under the configuration in force.
 
 use std::sync::Arc;
 
@@ -24,20 +24,20 @@ use super::reading::{Reading, ReadingError};
 use super::source::BlockSource;
 use crate::channels::verified_chain::VerifiedChain;
 
-/// What the other members have said of their blocks.
+/// What the other members answered about their blocks.
 #[derive(Debug, Default)]
 pub struct Heard {
-    /// Who has no block after our newest one.
+    /// The members that have no block after our newest.
     pub members: Voters,
-    /// Who did not say, and why.
+    /// The members that did not answer, each with the reason.
     pub silent: Vec<String>,
     /// Configurations that came into force on the way.
     pub configs: Vec<ChannelConfig>,
 }
 
-/// Why a member did not say.
+/// Why a member did not answer.
 #[derive(Debug, thiserror::Error)]
-enum Silent {
+enum NoAnswer {
     #[error(transparent)]
     Reading(#[from] ReadingError),
     #[error("no answer in time")]
@@ -49,11 +49,12 @@ enum Silent {
 }
 
 impl BlockCatchUp {
-    /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would take.
+    /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would
+    /// take.
     pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> Heard {
         let mut heard = Heard::default();
         for source in &self.shared.sources {
-            match self.level_with(source, channel, ledger, &mut heard.configs).await {
+            match self.sync_with(source, channel, ledger, &mut heard.configs).await {
                 Ok(()) => drop(heard.members.insert(source.replica())),
                 Err(silent) => heard.silent.push(format!("{}: {silent}", source.record().name())),
             }
@@ -61,32 +62,32 @@ impl BlockCatchUp {
         heard
     }
 
-    /// Afterwards this member has no block more that a peer would take.
-    async fn level_with(
+    /// On success, this member has no further block that a peer would accept.
+    async fn sync_with(
         &self,
         source: &BlockSource,
         channel: &ChannelId,
         ledger: &Arc<Ledger>,
         configs: &mut Vec<ChannelConfig>,
-    ) -> Result<(), Silent> {
-        let patience = self.shared.limits.patience_min;
+    ) -> Result<(), NoAnswer> {
+        let answer_timeout = self.shared.limits.patience_min;
         let beginning = async {
             let io = source.dial().await.map_err(ReadingError::from)?;
-            Ok::<_, Silent>(Reading::begin(io, self.shared.group.id()).await?)
+            Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
-        let mut reading = timeout(patience, beginning).await.map_err(|_| Silent::Late)??;
+        let mut reading = timeout(answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
         let mut chain = off_task(ledger, |ledger| VerifiedChain::below(ledger, ledger.height())).await?;
         loop {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                let told = timeout(patience, reading.next()).await.map_err(|_| Silent::Late)??;
+                let told = timeout(answer_timeout, reading.next()).await.map_err(|_| NoAnswer::Late)??;
                 match told {
                     Told::Block(given) if given.number == chain.next() => {
                         let block =
                             match whole_block(&chain, &given).map(|block| (chain.verify(channel, &block), block)) {
                                 Ok((Ok(verified), _)) => verified,
-                                // It may have been cut there, and lack its certificate.
+                                // The source may have cut the block but still lack its certificate.
                                 Ok((Err(what), _)) | Err(what) => {
                                     let detail = format!("channel {channel}, block {}: {what}", given.number);
                                     source.record().complain(Misbehaviour::WrongSignature, &detail);
@@ -102,7 +103,7 @@ impl BlockCatchUp {
                         return Ok(());
                     }
                     Told::End(_) => break,
-                    _ => return Err(Silent::OutOfPlace),
+                    _ => return Err(NoAnswer::OutOfPlace),
                 }
             }
         }
@@ -132,7 +133,7 @@ fn whole_block(chain: &VerifiedChain, given: &GivenBlock) -> Result<Block, Strin
     Ok(Block { header: Some(header), data: Some(data), metadata: Some(metadata) })
 }
 
-/// Files are read and written beside the task.
+/// Runs file I/O on a blocking thread.
 async fn off_task<T: Send + 'static>(
     ledger: &Arc<Ledger>,
     work: impl FnOnce(&Ledger) -> anyhow::Result<T> + Send + 'static,

@@ -1,11 +1,12 @@
-//! A group without channels ends, and starts again from its folder when somebody needs it.
+//! Ends groups that have no channels, until they are needed again.
 //!
 //! ```text
 //! at work --- its last channel leaves ---> at rest --- quiet for the rest time ---> ended
 //!    ^------------ a channel comes ---------' ^---- a member or a frontend asks ------'
 //! ```
-//! To the others a replica that ends has crashed, and one that starts again has recovered, so safety does not depend on anything here. All members
-//! count from the last decision or new link, and so end at nearly the same time. A group that has just ended does not hear those who are a moment later.
+//! To the others, a replica that ends has crashed and one that restarts has recovered, so safety depends on nothing
+//! here. All members count from the last decision or new link, and so end at nearly the same time. A group that has
+//! just ended ignores members that end a moment later.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -27,11 +28,11 @@ struct Activity {
 pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
     let mut quiet_since: BTreeMap<GroupId, (Activity, Instant)> = BTreeMap::new();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
         let _change = inner.change.lock().await;
         let since = |hosted: Arc<HostedGroup>| {
-            let activity = inner.at_rest(&hosted)?;
+            let activity = inner.idle_activity(&hosted)?;
             let known = quiet_since.get(&hosted.id()).filter(|(before, _)| *before == activity);
             Some((hosted.id(), known.copied().unwrap_or((activity, Instant::now()))))
         };
@@ -42,16 +43,16 @@ pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
             *since = Instant::now();
         }
         inner.hosting.inherit_levels().await;
-        inner.hosting.start_wanted((rest_time / 4).clamp(DEAF_MIN, DEAF_MAX)).await;
+        inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }
 }
 
 impl Inner {
     /// None as long as the group has something to do for a channel of this node.
-    fn at_rest(&self, hosted: &HostedGroup) -> Option<Activity> {
+    fn idle_activity(&self, hosted: &HostedGroup) -> Option<Activity> {
         let is_in_it = |entry: &Entry| matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
         let has_work = self.entries().values().any(is_in_it)
-            || self.hosting.has_left_overs(hosted)
+            || self.hosting.has_resubmissions(hosted)
             || !hosted.group.catch_up.report().channels.is_empty();
         (!has_work).then(|| Activity {
             delivered: hosted.group.replica.status.borrow().delivered,
@@ -59,8 +60,8 @@ impl Inner {
         })
     }
 
-    /// A group that a channel of this node has moved from still owes an order to what it holds, and an answer to those who come late. Any other would not
-    /// be started with the node either.
+    /// A group that a channel of this node has moved from must still order the requests that it holds, and answer late
+    /// members. No other group would be started with the node either.
     async fn end(&self, group: GroupId, settled: InstanceId) {
         let is_former = self.is_former(group);
         let holds =
@@ -71,8 +72,8 @@ impl Inner {
     }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a group that has ended hears nobody.
-const DEAF_MIN: Duration = Duration::from_secs(1);
-const DEAF_MAX: Duration = Duration::from_secs(5);
+/// How long a group that has ended ignores requests to restart.
+const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);

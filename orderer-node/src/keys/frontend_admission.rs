@@ -1,11 +1,11 @@
-//! Whose frontends may have sessions with this node.
+//! Decides which frontends may have sessions with this node.
 //!
-//! Those of the group's members, known by the TLS keys that the channels' configurations name, as on the mesh: whatever has
-//! become of the certificate around its key, a member has clients. And those whose certificate a TLS authority of an orderer
-//! organisation has issued, until it ends.
+//! A member's frontends are admitted by the TLS keys that the channels' configurations name, as on the mesh, whatever
+//! the state of the certificate around the key. Other frontends need an unexpired certificate from a TLS authority of
+//! an orderer organisation.
 //!
-//! This is asked when a session begins. It decides nothing about what a frontend has sealed: clocks and configurations differ
-//! from node to node, and what one node holds the others must be able to verify.
+//! Admission is checked when a session begins. It does not affect sealed requests: clocks and configurations differ
+//! between nodes, and every node must be able to verify what another holds.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,11 +19,11 @@ use replica_host::tls::Spki;
 
 /// Why a frontend is not admitted.
 ///
-/// Nobody is turned away because there are many frontends, or because somebody else has named the same one:
-/// [`AdmitError::Full`] is said of hearsay alone, [`AdmitError::Name`] and [`AdmitError::Taken`] are never said.
+/// No frontend is refused because there are many, or because another certificate has named it. [`AdmitError::Full`]
+/// applies only to relayed credentials; [`AdmitError::Name`] and [`AdmitError::Taken`] never occur.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
-    /// The credential does not hold together.
+    /// The credential does not verify.
     #[error(transparent)]
     Credential(#[from] KeyError),
     /// Its certificate does not parse as Fabric reads certificates.
@@ -38,7 +38,7 @@ pub enum AdmitError {
     /// The frontend's key is not a key.
     #[error("frontend {0} is named by bytes that are no Ed25519 key")]
     Name(FrontendId),
-    /// Others only say that there is such a frontend, and there is no room for it.
+    /// Another node relayed the credential, and the table is full.
     #[error("too many frontends to take another on hearsay")]
     Full,
     /// Another certificate has already vouched for this frontend.
@@ -46,16 +46,16 @@ pub enum AdmitError {
     Taken(FrontendId),
 }
 
-/// Judges credentials.
-pub(super) struct FrontendDoor {
+/// Verifies credentials.
+pub(super) struct FrontendAdmission {
     group: GroupId,
     authorities: ArcSwap<Vec<Msp>>,
     /// Says by which keys the members are known.
     members: Option<Arc<Directory>>,
 }
 
-impl FrontendDoor {
-    /// A door for frontends whose certificates these organisations have issued.
+impl FrontendAdmission {
+    /// Admits frontends whose certificates these organisations have issued.
     pub(super) fn new(group: GroupId, authorities: Vec<Msp>) -> Self {
         Self { group, authorities: ArcSwap::from_pointee(authorities), members: None }
     }
@@ -71,9 +71,9 @@ impl FrontendDoor {
     }
 
     /// May this frontend come in?
-    pub(super) fn judge(&self, credential: &Credential) -> Result<(), AdmitError> {
+    pub(super) fn verify(&self, credential: &Credential) -> Result<(), AdmitError> {
         credential.verify(self.group)?;
-        if self.is_member(&owner(credential)?) { Ok(()) } else { self.judge_certificate(&credential.certificate) }
+        if self.is_member(&owner(credential)?) { Ok(()) } else { self.verify_certificate(&credential.certificate) }
     }
 
     /// Is this the key of a member?
@@ -81,8 +81,8 @@ impl FrontendDoor {
         self.members.as_ref().is_some_and(|members| members.is_client_key_of_any(key))
     }
 
-    /// May the owner of this certificate, who is no member, have frontends?
-    pub(super) fn judge_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
+    /// May the owner of this certificate, which is not a member, have frontends?
+    pub(super) fn verify_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
         let certificate = Certificate::from_der(der)?;
         if !self.authorities.load().iter().any(|msp| msp.has_issued_tls(&certificate)) {
             return Err(AdmitError::Authority(certificate.subject_text().to_owned()));
@@ -124,17 +124,17 @@ mod tests {
     #[test]
     fn frontends_under_an_orderer_organisation_come_in_and_strangers_do_not() {
         let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
-        let door = FrontendDoor::new(GROUP, vec![authority.msp("OrdererMSP")]);
-        door.judge(&credential(GROUP, &authority.issue("frontend"))).unwrap();
-        let stranger = door.judge(&credential(GROUP, &foreign.issue("stranger")));
+        let admission = FrontendAdmission::new(GROUP, vec![authority.msp("OrdererMSP")]);
+        admission.verify(&credential(GROUP, &authority.issue("frontend"))).unwrap();
+        let stranger = admission.verify(&credential(GROUP, &foreign.issue("stranger")));
         assert!(matches!(stranger, Err(AdmitError::Authority(_))));
-        let elsewhere = door.judge(&credential(GroupId([8; 32]), &authority.issue("frontend")));
+        let elsewhere = admission.verify(&credential(GroupId([8; 32]), &authority.issue("frontend")));
         assert!(matches!(elsewhere, Err(AdmitError::Credential(_))));
-        let old = door.judge(&credential(GROUP, &authority.issue_until("old", 2020)));
+        let old = admission.verify(&credential(GROUP, &authority.issue_until("old", 2020)));
         assert!(matches!(old, Err(AdmitError::Expired(_))));
-        door.trust(vec![foreign.msp("Another")]);
-        door.judge(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
-        let left = door.judge(&credential(GROUP, &authority.issue("of one that left")));
+        admission.trust(vec![foreign.msp("Another")]);
+        admission.verify(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
+        let left = admission.verify(&credential(GROUP, &authority.issue("of one that left")));
         assert!(matches!(left, Err(AdmitError::Authority(_))));
     }
 
@@ -148,12 +148,15 @@ mod tests {
             client_key: identity.spki().unwrap(),
         };
         let members = Directory::fixed(vec![vec![contact(&ended)], vec![contact(&unlisted)]]);
-        let mut door = FrontendDoor::new(GROUP, vec![listed.msp("OrdererMSP")]);
-        assert!(door.judge(&credential(GROUP, &ended)).is_err() && door.judge(&credential(GROUP, &unlisted)).is_err());
-        door.know_members(Arc::new(members));
-        door.judge(&credential(GROUP, &ended)).unwrap();
-        door.judge(&credential(GROUP, &unlisted)).unwrap();
-        let other = door.judge(&credential(GROUP, &listed.issue_until("no member", 2020)));
+        let mut admission = FrontendAdmission::new(GROUP, vec![listed.msp("OrdererMSP")]);
+        assert!(
+            admission.verify(&credential(GROUP, &ended)).is_err()
+                && admission.verify(&credential(GROUP, &unlisted)).is_err()
+        );
+        admission.know_members(Arc::new(members));
+        admission.verify(&credential(GROUP, &ended)).unwrap();
+        admission.verify(&credential(GROUP, &unlisted)).unwrap();
+        let other = admission.verify(&credential(GROUP, &listed.issue_until("no member", 2020)));
         assert!(matches!(other, Err(AdmitError::Expired(_))));
     }
 }

@@ -1,0 +1,125 @@
+//! Votes on the metadata value of a block that has no certificate yet.
+//!
+//! The value names the instance that completed the block. A node that was away must learn it from others, and a
+//! malicious source could send a wrong one, so that our signature would never combine with the others'. The node
+//! therefore signs the value that `f + 1` members report, at least one of which is correct.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use fabric_proto::common::Metadata;
+use mod_smart::{ReplicaId, View, Voters};
+use prost::Message as _;
+
+/// The votes on the blocks that are fetched next.
+#[derive(Debug)]
+pub(super) struct MetadataVotes {
+    view: View,
+    /// How many members can be asked.
+    sources: usize,
+    by_number: Mutex<BTreeMap<u64, BlockVotes>>,
+}
+
+#[derive(Debug, Default)]
+struct BlockVotes {
+    /// The reported values with their voters, in order of arrival.
+    values: Vec<(Bytes, Voters)>,
+    /// Has every reachable source been asked?
+    is_settled: bool,
+}
+
+impl MetadataVotes {
+    pub(super) fn new(view: View, sources: usize) -> Self {
+        Self { view, sources, by_number: Mutex::default() }
+    }
+
+    /// Records a member's signatures slot for a block. A value that no correct member would sign counts as a vote for
+    /// the empty value.
+    pub(super) fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
+        let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
+        let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
+        let mut by_number = self.by_number();
+        let values = &mut by_number.entry(number).or_default().values;
+        if values.iter().any(|(_, members)| members.contains(source)) {
+            return;
+        }
+        match values.iter_mut().find(|(known, _)| *known == value) {
+            Some((_, members)) => {
+                members.insert(source);
+            }
+            // A copy: it must not keep alive the frame that brought it.
+            None => values.push((Bytes::copy_from_slice(&value), Voters::from_iter([source]))),
+        }
+    }
+
+    /// The value to sign, once it is known. When all sources were asked, the most frequent value must do: a block
+    /// without a useful signature is better than none.
+    pub(super) fn value(&self, number: u64) -> Option<Bytes> {
+        let by_number = self.by_number();
+        let BlockVotes { values, is_settled } = by_number.get(&number)?;
+        // The first value wins a tie.
+        let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
+        let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
+        let is_clear = *is_settled || voters >= self.sources || self.view.is_any_correct(*members);
+        is_clear.then(|| value.clone())
+    }
+
+    /// The first of these blocks whose value is not known.
+    pub(super) fn first_unclear(&self, mut blocks: Range<u64>) -> Option<u64> {
+        blocks.find(|number| self.value(*number).is_none())
+    }
+
+    /// No further source can be asked about these blocks.
+    pub(super) fn settle(&self, blocks: Range<u64>) {
+        let mut by_number = self.by_number();
+        blocks.for_each(|number| by_number.entry(number).or_default().is_settled = true);
+    }
+
+    /// Blocks up to this one are stored.
+    pub(super) fn forget(&self, number: u64) {
+        let mut by_number = self.by_number();
+        *by_number = by_number.split_off(&(number + 1));
+    }
+
+    fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, BlockVotes>> {
+        self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Longest value that is remembered. Those of our blocks have some twenty bytes.
+const VALUE_BYTES_MAX: usize = 1 << 10;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::metadata::signatures_slot;
+    use mod_smart::GroupId;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_signed_that_a_correct_member_gives() {
+        let votes = MetadataVotes::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
+        let (right, wrong) = (Bytes::from_static(b"instance 7"), Bytes::from_static(b"instance 9"));
+        let record = |number, source, value: &Bytes| {
+            votes.record(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
+            votes.value(number)
+        };
+        assert_eq!(record(1, 3, &wrong), None);
+        assert_eq!(record(1, 3, &right), None, "its first word counts");
+        assert_eq!(record(2, 0, &right), None, "that is another block");
+        assert_eq!(record(1, 0, &right), None);
+        assert_eq!(record(1, 1, &right), Some(right));
+        assert_eq!(votes.first_unclear(1..4), Some(2));
+        votes.forget(1);
+        assert_eq!(record(3, 3, &wrong), None);
+        votes.settle(3..4);
+        assert_eq!(votes.value(3), Some(wrong), "nobody else can be reached");
+        votes.record(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
+        assert_eq!(record(5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
+        votes.settle(4..6);
+        assert_eq!((votes.value(4), votes.value(5)), (Some(Bytes::new()), Some(Bytes::new())));
+    }
+}
