@@ -2,17 +2,17 @@
 
 /// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them.
 /// Beyond, blocks are read and sent piece by piece.
-pub(crate) const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Encoded blocks kept in memory for each channel.
-pub(crate) const LEDGER_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const LEDGER_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Blocks that all ledgers of the process keep in memory. With many channels each has its part of this, and together
 /// they may come to twice as much.
-pub(crate) const LEDGERS_BYTES_MAX: usize = 512 * 1024 * 1024;
+pub const LEDGERS_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// Size at which a ledger begins a new segment file. A single record may be larger.
-pub(crate) const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
+pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with room for the record's own
 /// fields.
@@ -25,10 +25,10 @@ pub const LEDGER_BACKLOG_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const LEDGER_BACKLOG_BLOCKS_MAX: usize = 2048;
 
 /// Segment files a ledger keeps open for reading.
-pub(crate) const LEDGER_OPEN_FILES_MAX: usize = 64;
+pub const LEDGER_OPEN_FILES_MAX: usize = 64;
 
 /// The same for all ledgers of the process, as [`LEDGERS_BYTES_MAX`].
-pub(crate) const LEDGERS_OPEN_FILES_MAX: usize = 256;
+pub const LEDGERS_OPEN_FILES_MAX: usize = 256;
 
 // Positions inside a segment are four bytes wide.
 const _: () = assert!(LEDGER_SEGMENT_BYTES + LEDGER_RECORD_BYTES_MAX as u64 <= u32::MAX as u64);

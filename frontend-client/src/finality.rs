@@ -21,24 +21,30 @@ pub enum Finality {
 
 /// The signers of one header, each with the finality that it reported.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Support(BTreeMap<ReplicaId, Finality>);
+pub struct Support(BTreeMap<ReplicaId, Finality>);
 
 impl Support {
     /// Records a node's finality. Only a decision or a later regency replaces an earlier report.
-    pub(crate) fn add(&mut self, replica: ReplicaId, finality: Finality) {
+    pub fn add(&mut self, replica: ReplicaId, finality: Finality) {
         let known = self.0.entry(replica).or_insert(finality);
         *known = finality.max(*known);
     }
 
+    /// All signers.
+    #[must_use]
+    pub fn all(&self) -> Voters {
+        self.of(|_| true)
+    }
+
     /// The signers that report the block as decided.
     #[must_use]
-    pub(crate) fn decided(&self) -> Voters {
+    pub fn decided(&self) -> Voters {
         self.of(|finality| finality == Finality::Decided)
     }
 
     /// The sets of nodes whose signatures count together: those of each regency, plus those that report a decision. No
     /// set is empty.
-    pub(crate) fn together(&self) -> impl Iterator<Item = Voters> {
+    pub fn together(&self) -> impl Iterator<Item = Voters> {
         let finalities: BTreeSet<Finality> = self.0.values().copied().collect();
         finalities.into_iter().map(|one| self.of(|other| other == one || other == Finality::Decided))
     }

@@ -26,26 +26,26 @@ pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
 /// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is batched, so the
 /// batchs grow with the load and an idle frontend adds no delay.
-pub(crate) const REQUESTS_UNHELD_MAX: usize = 16;
+pub const REQUESTS_UNHELD_MAX: usize = 16;
 
 /// How long a client waits for an acknowledgement before it is told that none came.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The first and the longest pause before an overloaded node is sent a request again.
-pub(crate) const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
+pub const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 /// See [`RETRY_AFTER_MIN`].
-pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// Most bytes sent to one node in one round of sending again, unless a single request is larger.
-pub(crate) const RETRY_BYTES_MAX: usize = 4 << 20;
+pub const RETRY_BYTES_MAX: usize = 4 << 20;
 
 /// A request without enough acknowledgements is sent again after this long to the nodes that did not answer.
-pub(crate) const RESEND_AFTER: Duration = Duration::from_secs(5);
+pub const RESEND_AFTER: Duration = Duration::from_secs(5);
 
 /// Acknowledged requests are kept this long for nodes that were away, up to [`SETTLED_BYTES_MAX`].
-pub(crate) const SETTLED_KEPT: Duration = Duration::from_secs(10);
+pub const SETTLED_KEPT: Duration = Duration::from_secs(10);
 /// See [`SETTLED_KEPT`].
-pub(crate) const SETTLED_BYTES_MAX: usize = 16 << 20;
+pub const SETTLED_BYTES_MAX: usize = 16 << 20;
 
 /// The least interval between the starts of two sessions.
 pub const SESSIONS_APART: Duration = Duration::from_secs(1);
@@ -84,16 +84,16 @@ pub const WINDOW_BLOCKS_MIN: u64 = 4;
 pub const WINDOW_BYTES: usize = 32 << 20;
 
 /// Bytes of bodies that one node can make a channel's collector hold, unless a single body is larger.
-pub(crate) const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
+pub const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
 
 /// How long a body may be missing from a block that is otherwise complete before another node is asked; doubles with
 /// each node asked, up to `BODY_AFTER_MAX`.
 pub const BODY_AFTER_MIN: Duration = Duration::from_millis(250);
 /// See [`BODY_AFTER_MIN`].
-pub(crate) const BODY_AFTER_MAX: Duration = Duration::from_secs(8);
+pub const BODY_AFTER_MAX: Duration = Duration::from_secs(8);
 
 /// A node that owed a body and did not send it is not waited for during this time.
-pub(crate) const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
+pub const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
 
 /// How long a collector waits before it uses a ledger again that has failed.
 pub const LEDGER_RETRY_AFTER: Duration = Duration::from_secs(1);

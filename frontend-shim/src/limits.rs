@@ -13,47 +13,47 @@ pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// Envelopes up to this length are taken whatever the channels allow, so that their clients get the usual error texts.
 /// Longer ones only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
-pub(crate) const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
+pub const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 
 /// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left
 /// out when it is ordered.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// Longest health check: the name of a service.
-pub(crate) const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
+pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
 /// Bytes of long messages that are under way, over all clients: announced and not whole, or not validated yet. Each
 /// reserves its whole length. Clients of one host have half. Of envelopes of 10 MB that is 25 at a time; the nodes
 /// acknowledge 6 at a time.
-pub(crate) const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The same for messages up to [`MESSAGE_STEP_BYTES`].
-pub(crate) const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot
 /// take it.
-pub(crate) const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The received bytes of messages that wait for room, at most [`STREAM_WINDOW_BYTES`] of each. Further messages are
 /// refused.
-pub(crate) const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The same for one connection. What waits is not read and fills the connection's window, through which the messages
 /// that have room must still come.
-pub(crate) const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
+pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// A message makes progress when this many bytes arrive, or a sixteenth of it if that is more.
-pub(crate) const MESSAGE_STEP_BYTES: usize = 64 * 1024;
+pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 
 /// How long a message may stall: 10 MB may take a quarter of an hour.
-pub(crate) const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same when others need its room: 10 MB may take more than two minutes.
-pub(crate) const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
+pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for
 /// each transaction.
-pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
+pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
 /// Client connections that a process has open at a time, if it may open twice as many files. Idle ones are evicted for
 /// new ones.
@@ -64,7 +64,7 @@ pub const CONNECTIONS_MAX: usize = 8_192;
 pub const STREAMS_MAX: usize = 100_000;
 
 /// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
-pub(crate) const THROTTLED_CLIENTS_MAX: usize = 10_000;
+pub const THROTTLED_CLIENTS_MAX: usize = 10_000;
 
 /// Bytes a client may send on one stream before we have read them.
 pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
@@ -74,61 +74,61 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
 
 /// Streams that a client may open and cancel before they were looked at. A gateway cancels every stream it has opened,
 /// and many of them can arrive in one read.
-pub(crate) const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
+pub const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
 
 /// Bytes of blocks a Deliver stream may have handed to its connection that are not written yet, before it takes the
 /// next block. So an idle reader costs one block, or this much in smaller ones.
 pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 
 /// Blocks that are being read from the disk for Deliver streams at a time.
-pub(crate) const DELIVER_READS_MAX: usize = 4;
+pub const DELIVER_READS_MAX: usize = 4;
 
 /// Longest Deliver request. It is kept as long as it is served, to be validated again; those of Fabric's clients have a
 /// few thousand bytes.
-pub(crate) const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
+pub const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Envelopes of one Broadcast stream that wait for their answer; at this bound the stream is not read.
 pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 
 /// Bytes of envelopes that are being validated or wait for it, over all streams; at this bound no stream is read.
-pub(crate) const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.
-pub(crate) const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
+pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
 /// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
-pub(crate) const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
-pub(crate) const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
+pub const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
 /// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were
 /// wrapped into. Further ones are refused.
 pub const UPDATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes charged for each update besides its own.
-pub(crate) const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
+pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// How long an update is tracked after it was taken.
-pub(crate) const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
+pub const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// How often an update that was overtaken is offered to nodes that are out of reach, and how long after each time.
-pub(crate) const UPDATE_ATTEMPTS_MAX: usize = 60;
+pub const UPDATE_ATTEMPTS_MAX: usize = 60;
 /// See [`UPDATE_ATTEMPTS_MAX`].
-pub(crate) const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
+pub const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.
-pub(crate) const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
+pub const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a connection may be idle before the server pings the client.
-pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// How long the client has to answer a ping.
-pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Greatest distance of a Deliver request's timestamp from the clock here, unless the operator says otherwise
 /// (docs/fabric-contract.md#deliver).
-pub(crate) const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
+pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
@@ -141,3 +141,11 @@ const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVER
 // A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes
 // at most.
 const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);
+
+/// The earlier name of [`VALIDATION_BYTES_MAX`].
+#[deprecated(since = "0.2.0", note = "use `VALIDATION_BYTES_MAX`")]
+pub const JUDGED_BYTES_MAX: usize = VALIDATION_BYTES_MAX;
+
+/// The earlier name of [`VALIDATION_OVERHEAD_BYTES`].
+#[deprecated(since = "0.2.0", note = "use `VALIDATION_OVERHEAD_BYTES`")]
+pub const JUDGED_OVERHEAD_BYTES: usize = VALIDATION_OVERHEAD_BYTES;

@@ -3,6 +3,7 @@
 
 mod archive;
 mod command_lines;
+mod items;
 mod libraries;
 mod networks;
 mod operations;
