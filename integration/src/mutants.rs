@@ -20,7 +20,7 @@
 mod mutant;
 mod tree;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -71,14 +71,23 @@ pub enum Verdict {
 /// # Errors
 /// The folder or one of its files cannot be read.
 pub fn all() -> anyhow::Result<Vec<Mutant>> {
-    let folder = workspace().join("integration/mutants");
-    let mut paths: Vec<_> = std::fs::read_dir(&folder)
-        .with_context(|| format!("cannot read {}", folder.display()))?
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<Result<_, _>>()?;
+    let mut paths = files_below(&workspace().join("integration/mutants"))?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "mutant"));
-    paths.sort();
+    paths.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
     paths.iter().map(|path| Mutant::read(path)).collect()
+}
+
+fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(files_below(&path)?);
+        } else {
+            files.push(path);
+        }
+    }
+    Ok(files)
 }
 
 /// Builds the simulator with this mutant and runs it.
