@@ -7,6 +7,7 @@
 //! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
 //! getting its own votes.
 
+pub mod actions;
 mod checkpointing;
 pub mod clock;
 pub mod disk_thread;
@@ -170,7 +171,7 @@ pub async fn start<A: Application>(
         taken_over: 0,
     };
     // What was sent before the restart is sent again, before anything new.
-    for again in task::split(said).into_iter().flatten() {
+    for again in actions::split(said).into_iter().flatten() {
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
     let (orphan_sender, orphans) = mpsc::channel(1);

@@ -9,6 +9,8 @@ use mod_smart::synchronization::Claim;
 use mod_smart::{Action, Event, Message, Record, Replica, ReplicaId, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::journal::{Journal, JournalReader};
+use replica_host::replica::actions::split;
+use replica_host::replica::disk_thread;
 use replica_host::replica::own_requests::OwnRequests;
 
 use super::actor::Actor;
@@ -77,12 +79,7 @@ pub(super) struct Process {
     pub has_truncated: bool,
 }
 
-/// Records, and what must not happen before they are durable.
-#[derive(Debug, Default)]
-pub(super) struct Batch {
-    pub records: Vec<Record>,
-    pub then: Vec<Action>,
-}
+pub(super) type Batch = disk_thread::Batch<Vec<Action>>;
 
 impl Node {
     pub fn new(me: ReplicaId, actor: Option<Box<dyn Actor>>) -> Self {
@@ -145,21 +142,9 @@ impl Process {
         Time(self.replica.deadline().0.saturating_add(self.since.0))
     }
 
-    /// Takes what a replica asks for to the queue of the disk, like the node's own task: what comes before the first barrier
-    /// waits for no record of this run; then come all its records, and after them the rest.
+    /// Queues the actions of one step for the disk.
     pub fn enqueue(&mut self, actions: Vec<Action>) {
-        let is_record = |action: &Action| matches!(action, Action::Persist(_));
-        let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
-        let (mut free, mut held) = (Batch::default(), Batch::default());
-        for (at, action) in actions.into_iter().enumerate() {
-            match action {
-                Action::Persist(record) => held.records.push(record),
-                action if at < barrier => free.then.push(action),
-                action => held.then.push(action),
-            }
-        }
-        self.waiting
-            .extend([free, held].into_iter().filter(|batch| !batch.records.is_empty() || !batch.then.is_empty()));
+        self.waiting.extend(split(actions).into_iter().flatten());
     }
 }
 

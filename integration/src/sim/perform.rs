@@ -5,7 +5,7 @@ use std::time::Duration;
 use frontend_client::finality::Finality;
 use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, Sealed, Tentative};
 use replica_host::checkpoint::Checkpoint;
-use replica_host::replica::task::name_open_sessions;
+use replica_host::replica::actions::name_open_sessions;
 
 use super::checkers::{Observation, Standing};
 use super::keys::body_of;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mod_smart::{Answer, Client, Digest, Event, Message, Recipients, ReplicaId, Request, RequestId, Sealed, Statement};
+use replica_host::replica::actions::{Links, Peers};
 
 use super::actor::{Actor, BlockPush, Hand, Outgoing};
 use super::checkers::{Observation, Standing};
@@ -13,6 +14,25 @@ use super::plan::GROUP;
 use super::queue::{Frame, Happening, Life, Place};
 use super::world::World;
 
+struct NodeLinks<'a> {
+    world: &'a mut World,
+    place: Place,
+}
+
+impl Links for NodeLinks<'_> {
+    fn me(&self) -> ReplicaId {
+        self.world.nodes[self.place].me
+    }
+
+    fn transmit(&mut self, peers: Peers, message: &Message) {
+        self.world.send_to_peers(self.place, peers, message);
+    }
+
+    fn loop_back(&mut self, event: Event) {
+        self.world.loop_back(self.place, event);
+    }
+}
+
 impl World {
     pub fn sign(&mut self, place: Place, to: Recipients, statement: Statement) {
         let me = self.nodes[place].me;
@@ -21,31 +41,31 @@ impl World {
     }
 
     pub fn send(&mut self, place: Place, to: Recipients, message: Message) {
+        NodeLinks { world: self, place }.send(to, message);
+    }
+
+    fn send_to_peers(&mut self, place: Place, peers: Peers, message: &Message) {
         let me = self.nodes[place].me;
-        if to == Recipients::All || to == Recipients::One(me) {
-            self.say_to_itself(place, Event::Message(message.clone().loop_back(me)));
-        }
-        let peers = self.plan.view.replicas().filter(|peer| *peer != me);
-        let peers: Vec<_> = peers.filter(|peer| !matches!(to, Recipients::One(one) if one != *peer)).collect();
+        let peers: Vec<_> = self.plan.view.replicas().filter(|peer| peers.contains(*peer)).collect();
         if !self.is_believed(place) {
             for peer in peers {
                 self.with_actor(place, |actor, hand| actor.on_send(peer, message.clone(), hand));
             }
             return;
         }
-        self.observe(&Observation::Sent(me, &message));
+        self.observe(&Observation::Sent(me, message));
         self.trace.say(self.now, || {
             let to: Vec<String> = peers.iter().map(ToString::to_string).collect();
-            format!("{place} > {}  {}", if to.len() > 1 { "*".to_owned() } else { to.join(",") }, describe(&message))
+            format!("{place} > {}  {}", if to.len() > 1 { "*".to_owned() } else { to.join(",") }, describe(message))
         });
         let frame = Frame::Message(message.encode());
         for peer in peers {
-            self.observe(&Observation::Transmitted(me, peer, &message, frame.size()));
+            self.observe(&Observation::Transmitted(me, peer, message, frame.size()));
             self.transmit(place, peer.index(), &frame);
         }
     }
 
-    fn say_to_itself(&mut self, place: Place, event: Event) {
+    fn loop_back(&mut self, place: Place, event: Event) {
         if let Some(process) = &mut self.nodes[place].process {
             process.own.push_back(event);
         }
@@ -77,7 +97,7 @@ impl World {
         let requests = self.nodes[place].process.as_ref().map(|process| process.own_requests.not_held());
         let requests = requests.unwrap_or_default();
         if !requests.is_empty() {
-            requests.into_iter().for_each(|request| self.say_to_itself(place, Event::Request(request)));
+            requests.into_iter().for_each(|request| self.loop_back(place, Event::Request(request)));
             self.work(place);
         }
     }
@@ -99,7 +119,7 @@ impl World {
         }
         self.send(place, Recipients::Others, Message::Bodies(requests.clone()));
         for request in requests {
-            self.say_to_itself(place, Event::Request(request));
+            self.loop_back(place, Event::Request(request));
         }
     }
 

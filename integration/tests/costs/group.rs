@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{
-    Action, Client, Event, Keyring, Limits, Message, Recipients, Replica, ReplicaId, Request, RequestId, Sealed,
-    Sequence, SessionId, Signature, Signer, Time, View,
+    Action, Client, Event, Keyring, Limits, Message, Replica, ReplicaId, Request, RequestId, Sealed, Sequence,
+    SessionId, Signature, Signer, Time, View,
 };
+use replica_host::replica::actions::{Links, Peers};
 use sha2::Digest as _;
 
 use super::input::{FRONTEND, GROUP};
@@ -60,7 +61,7 @@ pub struct Group {
     // These have room enough from the start: what is measured are the replicas.
     arriving: VecDeque<(ReplicaId, Arriving)>,
     /// What replicas say to themselves, which is there before anything else.
-    own: VecDeque<(ReplicaId, Sealed<Message>)>,
+    own: VecDeque<(ReplicaId, Event)>,
     actions: Vec<Action>,
     now: Time,
     delivered: usize,
@@ -99,8 +100,8 @@ impl Group {
     }
 
     fn next_event(&mut self) -> Option<(ReplicaId, Event)> {
-        if let Some((me, message)) = self.own.pop_front() {
-            return Some((me, Event::Message(message)));
+        if let Some(own) = self.own.pop_front() {
+            return Some(own);
         }
         let (to, arriving) = self.arriving.pop_front()?;
         let event = match arriving {
@@ -117,26 +118,34 @@ impl Group {
             Action::Persist(record) => drop(black_box(record.encode_in_parts())),
             Action::Sign(to, statement) => {
                 let message = statement.sign(GROUP, me, &Key(Client::Replica(me)));
-                self.send(me, to, message);
+                MemberLinks { group: self, me }.send(to, message);
             }
-            Action::Send(to, message) => self.send(me, to, message),
+            Action::Send(to, message) => MemberLinks { group: self, me }.send(to, message),
             Action::Answer(..) => {}
             Action::Deliver(decision) => self.delivered += black_box(decision).requests.len(),
             other => panic!("not of the normal phase: {other:?}"),
         }
     }
+}
 
-    fn send(&mut self, me: ReplicaId, to: Recipients, message: Message) {
+struct MemberLinks<'a> {
+    group: &'a mut Group,
+    me: ReplicaId,
+}
+
+impl Links for MemberLinks<'_> {
+    fn me(&self) -> ReplicaId {
+        self.me
+    }
+
+    fn transmit(&mut self, peers: Peers, message: &Message) {
         let bytes = message.encode();
-        let to_me = to == Recipients::All || to == Recipients::One(me);
-        for index in 0..self.replicas.len() {
-            let peer = ReplicaId(index as u16);
-            if peer != me && (!matches!(to, Recipients::One(_)) || to == Recipients::One(peer)) {
-                self.arriving.push_back((peer, Arriving::Message(me, bytes.clone())));
-            }
+        for peer in self.group.view.replicas().filter(|peer| peers.contains(*peer)) {
+            self.group.arriving.push_back((peer, Arriving::Message(self.me, bytes.clone())));
         }
-        if to_me {
-            self.own.push_back((me, message.loop_back(me)));
-        }
+    }
+
+    fn loop_back(&mut self, event: Event) {
+        self.group.own.push_back((self.me, event));
     }
 }

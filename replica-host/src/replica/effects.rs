@@ -8,6 +8,7 @@ use mod_smart::{Action, Event, GroupId, InstanceId, Message, Misbehaviour, Recip
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::actions::{Links, Peers};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
 use super::misbehaviour::MisbehaviourCounts;
 use super::own_requests::OwnRequests;
@@ -72,7 +73,7 @@ impl<A: Application> Performer<A> {
                     if ask_again <= Instant::now() {
                         // Our replica offers to the others what it holds.
                         for request in self.own_requests.not_held() {
-                            self.tell_ourselves(Event::Request(request));
+                            self.loop_back(Event::Request(request));
                         }
                         ask_again = Instant::now() + ASKED_AGAIN_AFTER;
                     }
@@ -98,7 +99,7 @@ impl<A: Application> Performer<A> {
             Action::Deliver(decision) => {
                 application.deliver(decision).await?;
                 if let Some(hand_over) = application.take_hand_over() {
-                    self.tell_ourselves(hand_over);
+                    self.loop_back(hand_over);
                 }
             }
             Action::DeliverTentatively(tentative) => application.deliver_tentatively(&tentative).await?,
@@ -126,36 +127,6 @@ impl<A: Application> Performer<A> {
 
     fn group(&self) -> GroupId {
         self.mesh.group()
-    }
-
-    /// The mesh keeps its own bounds; what it drops is sent again when the receiver says where it stands. What we say to
-    /// ourselves goes the same way as what others say: as an event.
-    fn send(&mut self, to: Recipients, message: Message) {
-        if let Message::FetchChunk(instance, _) = message
-            && instance > self.transferring
-        {
-            self.transferring = instance;
-            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
-        }
-        match to {
-            Recipients::One(peer) if peer == self.me => {
-                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
-            }
-            Recipients::One(peer) => self.mesh.send(peer, &message.encode()),
-            Recipients::Others => self.mesh.send_others(&message.encode()),
-            Recipients::All => {
-                self.mesh.send_others(&message.encode());
-                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
-            }
-        }
-    }
-
-    /// The protocol bounds what a replica says to itself, so a full queue is a mistake of ours; its repair is the same as
-    /// after a loss.
-    fn tell_ourselves(&self, event: Event) {
-        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
-            tracing::error!("the replica does not hear itself: its own queue is full or closed");
-        }
     }
 
     /// Asks the group for something as a client of our own. A copy that is lost is offered again by the replica, in
@@ -190,7 +161,35 @@ impl<A: Application> Performer<A> {
         for request in requests {
             // One by one: together they can be longer than a frame.
             self.send(Recipients::Others, Message::Bodies(vec![request.clone()]));
-            self.tell_ourselves(Event::Request(request));
+            self.loop_back(Event::Request(request));
+        }
+    }
+}
+
+impl<A: Application> Links for Performer<A> {
+    fn me(&self) -> ReplicaId {
+        self.me
+    }
+
+    /// The mesh has its own bounds. A message that it drops is sent again when the receiver reports its status.
+    fn transmit(&mut self, peers: Peers, message: &Message) {
+        if let Message::FetchChunk(instance, _) = *message
+            && instance > self.transferring
+        {
+            self.transferring = instance;
+            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
+        }
+        match peers {
+            Peers::None => {}
+            Peers::One(peer) => self.mesh.send(peer, &message.encode()),
+            Peers::AllBut(_) => self.mesh.send_others(&message.encode()),
+        }
+    }
+
+    /// The protocol bounds these events, so a full queue is a bug. The replica recovers as from a lost message.
+    fn loop_back(&mut self, event: Event) {
+        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
+            tracing::error!("the replica does not hear itself: its own queue is full or closed");
         }
     }
 }

@@ -3,17 +3,14 @@
 //! It takes no decision of its own. Everything that a run of events asks to be persisted is one batch of records, and
 //! what else they ask for follows when the records are durable: nothing overtakes a barrier.
 
-use std::collections::BTreeMap;
 use std::time::{Instant, SystemTime};
 
 use mod_smart::replica::StopReason;
-use mod_smart::request::NO_REQUEST;
-use mod_smart::{
-    Action, Answer, Client, Event, InstanceId, Regency, Replica, ReplicaId, Request, RequestId, Sealed, SessionId,
-};
+use mod_smart::{Action, Event, InstanceId, Regency, Replica, ReplicaId, Request, Sealed};
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
+use crate::replica::actions::{name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
 use crate::replica::own_votes::Memory;
@@ -274,48 +271,11 @@ pub fn stand(replica: &Replica) -> ReplicaStatus {
     }
 }
 
-/// Lets every client whose session has ended know the lowest that is open to it, before it hears of that. A clock does not tell: a
-/// client may have been forgotten, and others may have begun with greater numbers.
-pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {
-    let ended: BTreeMap<Client, _> = (actions.iter())
-        .filter_map(|action| match action {
-            Action::Answer(id, digest, Answer::Stale) => Some((id.client, *digest)),
-            _ => None,
-        })
-        .collect();
-    let name = |(client, digest)| {
-        let id = RequestId { client, session: lowest(client), sequence: NO_REQUEST };
-        Action::Answer(id, digest, Answer::Stale)
-    };
-    actions.splice(0..0, ended.into_iter().map(name));
-}
-
-/// What comes before the first barrier waits for nothing; then all records of the run, and after them all the rest in
-/// order. That is stricter than the barriers ask for, and one sync covers the run.
-#[must_use]
-pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
-    let is_record = |action: &Action| matches!(action, Action::Persist(_));
-    let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
-    let (mut before, mut records, mut then) = (Vec::with_capacity(barrier), Vec::new(), Vec::new());
-    for (at, action) in actions.into_iter().enumerate() {
-        match action {
-            Action::Persist(record) => records.push(record),
-            free if at < barrier => before.push(free),
-            held => then.push(held),
-        }
-    }
-    let free = (!before.is_empty()).then_some(Batch { records: Vec::new(), then: before });
-    let held = (!records.is_empty()).then_some(Batch { records, then });
-    [free, held]
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use mod_smart::certificate::{Vote, VoteKind};
+    use mod_smart::Recipients;
     use mod_smart::own_votes::{OwnVotes, Retreat};
-    use mod_smart::surface::MisbehaviourKind;
-    use mod_smart::{Digest, Epoch, Misbehaviour, Recipients, Record, Statement};
 
     use super::*;
     use crate::replica::own_votes::Forgetfulness;
@@ -345,33 +305,6 @@ mod tests {
         let is_standing =
             |action: &Action| matches!(action, Action::Send(Recipients::Others, mod_smart::Message::Status(_)));
         assert_eq!(actions.iter().filter(|action| is_standing(action)).count(), 1, "it is due once, at the beginning");
-    }
-
-    #[test]
-    fn nothing_overtakes_a_barrier() {
-        let vote = Vote { kind: VoteKind::Write, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([0; 32]) };
-        let status = || Action::Report(Misbehaviour { replica: ReplicaId(1), kind: MisbehaviourKind::DoubleVote });
-        let sign = || Action::Sign(Recipients::All, Statement::Vote(vote));
-        let [free, held] =
-            split(vec![status(), Action::Persist(Record::Voted(vote)), sign(), status()]).map(Option::unwrap);
-        assert!(free.records.is_empty());
-        assert_eq!(free.then, [status()]);
-        assert_eq!(held.records, [Record::Voted(vote)]);
-        assert_eq!(held.then, [sign(), status()]);
-        assert!(split(Vec::new()).iter().all(Option::is_none));
-    }
-
-    #[test]
-    fn whose_session_has_ended_is_told_which_are_open_before_that() {
-        let answer = |client: u16, session: u64, sequence: u64, answer| {
-            let (client, session) = (Client::Replica(ReplicaId(client)), SessionId(session));
-            let id = RequestId { client, session, sequence: mod_smart::Sequence(sequence) };
-            Action::Answer(id, Digest([0; 32]), answer)
-        };
-        let said = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
-        let mut actions = said.clone();
-        name_open_sessions(|_| SessionId(90), &mut actions);
-        assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], said].concat());
     }
 
     #[test]

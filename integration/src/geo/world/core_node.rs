@@ -7,6 +7,8 @@ use blockcutter::{Ahead, CutBlock, Ordering, Output};
 use frontend_client::message::body_source;
 use mod_smart::message::DecidedBatch;
 use mod_smart::{Action, Decision, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Time, View};
+use replica_host::replica::actions::{Links, Peers, split};
+use replica_host::replica::disk_thread::Batch;
 
 use super::frame::{Frame, Push, Standing};
 use super::links::Place;
@@ -29,8 +31,8 @@ pub(super) struct CoreNode {
     cost: Cost,
     /// What the replica says to itself.
     own: VecDeque<Event>,
-    /// What waits for the disk: how many records, and what follows them.
-    waiting: VecDeque<(usize, Vec<Action>)>,
+    /// Batches that wait for the disk.
+    waiting: VecDeque<Batch<Vec<Action>>>,
     syncing: Vec<Action>,
     is_syncing: bool,
     /// The last blocks as they were pushed, for clients that lack a body.
@@ -66,34 +68,23 @@ impl CoreNode {
     fn work(&mut self, now: Time, wishes: &mut Vec<Wish>) {
         loop {
             while !self.is_syncing
-                && let Some((records, actions)) = self.waiting.pop_front()
+                && let Some(Batch { records, then: actions }) = self.waiting.pop_front()
             {
-                if records == 0 || self.cost.sync.is_zero() {
+                if records.is_empty() || self.cost.sync.is_zero() {
                     self.perform_all(actions, wishes);
                     continue;
                 }
                 // One sync covers everything that waits.
                 self.syncing = actions;
-                self.syncing.extend(self.waiting.drain(..).flat_map(|(_, actions)| actions));
+                self.syncing.extend(self.waiting.drain(..).flat_map(|batch| batch.then));
                 self.is_syncing = true;
                 wishes.push(Wish::Sync);
             }
             let Some(event) = self.own.pop_front() else { return };
             let mut actions = Vec::new();
             self.replica.handle(now, event, &mut actions);
-            self.enqueue(actions);
+            self.waiting.extend(split(actions).into_iter().flatten());
         }
-    }
-
-    /// What comes before the first record waits for none of this run.
-    fn enqueue(&mut self, mut actions: Vec<Action>) {
-        let is_record = |action: &Action| matches!(action, Action::Persist(_));
-        let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
-        let mut held = actions.split_off(barrier);
-        let count = held.len();
-        held.retain(|action| !is_record(action));
-        let records = count - held.len();
-        self.waiting.extend([(0, actions), (records, held)].into_iter().filter(|(n, then)| *n > 0 || !then.is_empty()));
     }
 
     fn perform_all(&mut self, actions: Vec<Action>, wishes: &mut Vec<Wish>) {
@@ -133,16 +124,7 @@ impl CoreNode {
     }
 
     fn send(&mut self, to: Recipients, message: Message, wishes: &mut Vec<Wish>) {
-        if to == Recipients::All || to == Recipients::One(self.me) {
-            self.own.push_back(Event::Message(message.clone().loop_back(self.me)));
-        }
-        let size = message.encode().len();
-        let frame = Frame::Message(Rc::new(message), size);
-        for peer in self.view.replicas().filter(|peer| *peer != self.me) {
-            if !matches!(to, Recipients::One(one) if one != peer) {
-                wishes.push(Wish::Send(peer.index(), frame.clone()));
-            }
-        }
+        NodeLinks { node: self, wishes }.send(to, message);
     }
 
     fn deliver(&mut self, decision: &Decision, wishes: &mut Vec<Wish>) {
@@ -195,6 +177,27 @@ impl CoreNode {
 
     fn complain(&mut self, what: String) {
         self.complaint.get_or_insert(what);
+    }
+}
+
+struct NodeLinks<'a> {
+    node: &'a mut CoreNode,
+    wishes: &'a mut Vec<Wish>,
+}
+
+impl Links for NodeLinks<'_> {
+    fn me(&self) -> ReplicaId {
+        self.node.me
+    }
+
+    fn transmit(&mut self, peers: Peers, message: &Message) {
+        let frame = Frame::Message(Rc::new(message.clone()), message.encode().len());
+        let peers = self.node.view.replicas().filter(|peer| peers.contains(*peer));
+        self.wishes.extend(peers.map(|peer| Wish::Send(peer.index(), frame.clone())));
+    }
+
+    fn loop_back(&mut self, event: Event) {
+        self.node.own.push_back(event);
     }
 }
 

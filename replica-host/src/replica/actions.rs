@@ -1,0 +1,163 @@
+//! The rules for a replica's actions that need no I/O, shared by this crate and by simulations of it.
+//!
+//! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each
+//! batch durable, and then performs the rest in order. It sends messages with [`Links::send`].
+
+use std::collections::BTreeMap;
+
+use mod_smart::request::NO_REQUEST;
+use mod_smart::{Action, Answer, Client, Event, Message, Recipients, ReplicaId, RequestId, SessionId};
+
+use super::disk_thread::Batch;
+
+/// The ways by which a replica's messages leave it.
+pub trait Links {
+    /// The sending replica.
+    fn me(&self) -> ReplicaId;
+
+    /// Passes a message to other members. It is called once for every message, even if `peers` is empty.
+    fn transmit(&mut self, peers: Peers, message: &Message);
+
+    /// Queues an event for the sending replica itself.
+    fn loop_back(&mut self, event: Event);
+
+    /// Routes a message. The replica gets its own copy as an event, like the messages of other members.
+    fn send(&mut self, to: Recipients, message: Message) {
+        let me = self.me();
+        let (peers, is_recipient) = match to {
+            Recipients::One(one) if one == me => (Peers::None, true),
+            Recipients::One(peer) => (Peers::One(peer), false),
+            Recipients::Others => (Peers::AllBut(me), false),
+            Recipients::All => (Peers::AllBut(me), true),
+        };
+        self.transmit(peers, &message);
+        if is_recipient {
+            self.loop_back(Event::Message(message.loop_back(me)));
+        }
+    }
+}
+
+/// The recipients of a message without its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peers {
+    /// The message is for its sender only.
+    None,
+    /// One other member.
+    One(ReplicaId),
+    /// Every member except the sender, which is named.
+    AllBut(ReplicaId),
+}
+
+impl Peers {
+    /// Whether the message is transmitted to this member.
+    #[must_use]
+    pub fn contains(self, member: ReplicaId) -> bool {
+        match self {
+            Self::None => false,
+            Self::One(peer) => member == peer,
+            Self::AllBut(sender) => member != sender,
+        }
+    }
+}
+
+/// What comes before the first barrier waits for nothing; then all records of the run, and after them all the rest in
+/// order. That is stricter than the barriers ask for, and one sync covers the run.
+#[must_use]
+pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
+    let is_record = |action: &Action| matches!(action, Action::Persist(_));
+    let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
+    let (mut before, mut records, mut then) = (Vec::with_capacity(barrier), Vec::new(), Vec::new());
+    for (at, action) in actions.into_iter().enumerate() {
+        match action {
+            Action::Persist(record) => records.push(record),
+            free if at < barrier => before.push(free),
+            held => then.push(held),
+        }
+    }
+    let free = (!before.is_empty()).then_some(Batch { records: Vec::new(), then: before });
+    let held = (!records.is_empty()).then_some(Batch { records, then });
+    [free, held]
+}
+
+/// Lets every client whose session has ended know the lowest that is open to it, before it hears of that. A clock does not tell: a
+/// client may have been forgotten, and others may have begun with greater numbers.
+pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {
+    let ended: BTreeMap<Client, _> = (actions.iter())
+        .filter_map(|action| match action {
+            Action::Answer(id, digest, Answer::Stale) => Some((id.client, *digest)),
+            _ => None,
+        })
+        .collect();
+    let name = |(client, digest)| {
+        let id = RequestId { client, session: lowest(client), sequence: NO_REQUEST };
+        Action::Answer(id, digest, Answer::Stale)
+    };
+    actions.splice(0..0, ended.into_iter().map(name));
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::certificate::{Vote, VoteKind};
+    use mod_smart::surface::MisbehaviourKind;
+    use mod_smart::{Digest, Epoch, InstanceId, Misbehaviour, Record, Statement};
+
+    use super::*;
+
+    /// Replica 1 of four, with the recipients of its messages.
+    struct Reached(Vec<u16>);
+
+    impl Links for Reached {
+        fn me(&self) -> ReplicaId {
+            ReplicaId(1)
+        }
+
+        fn transmit(&mut self, peers: Peers, _: &Message) {
+            self.0.extend((0..4).filter(|member| peers.contains(ReplicaId(*member))));
+        }
+
+        fn loop_back(&mut self, _: Event) {
+            self.0.push(1);
+        }
+    }
+
+    #[test]
+    fn a_message_reaches_each_recipient_once_and_its_sender_last() {
+        let reached = |to| {
+            let mut links = Reached(Vec::new());
+            links.send(to, Message::Probe(0));
+            links.0
+        };
+        assert_eq!(reached(Recipients::One(ReplicaId(1))), [1]);
+        assert_eq!(reached(Recipients::One(ReplicaId(2))), [2]);
+        assert_eq!(reached(Recipients::Others), [0, 2, 3]);
+        assert_eq!(reached(Recipients::All), [0, 2, 3, 1]);
+    }
+
+    #[test]
+    fn nothing_overtakes_a_barrier() {
+        let vote = Vote { kind: VoteKind::Write, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([0; 32]) };
+        let status = || Action::Report(Misbehaviour { replica: ReplicaId(1), kind: MisbehaviourKind::DoubleVote });
+        let sign = || Action::Sign(Recipients::All, Statement::Vote(vote));
+        let [free, held] =
+            split(vec![status(), Action::Persist(Record::Voted(vote)), sign(), status()]).map(Option::unwrap);
+        assert!(free.records.is_empty());
+        assert_eq!(free.then, [status()]);
+        assert_eq!(held.records, [Record::Voted(vote)]);
+        assert_eq!(held.then, [sign(), status()]);
+        assert!(split(Vec::new()).iter().all(Option::is_none));
+    }
+
+    #[test]
+    fn whose_session_has_ended_is_told_which_are_open_before_that() {
+        let answer = |client: u16, session: u64, sequence: u64, answer| {
+            let (client, session) = (Client::Replica(ReplicaId(client)), SessionId(session));
+            let id = RequestId { client, session, sequence: mod_smart::Sequence(sequence) };
+            Action::Answer(id, Digest([0; 32]), answer)
+        };
+        let said = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
+        let mut actions = said.clone();
+        name_open_sessions(|_| SessionId(90), &mut actions);
+        assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], said].concat());
+    }
+}
