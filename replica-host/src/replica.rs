@@ -10,6 +10,7 @@
 pub mod actions;
 mod checkpointing;
 pub mod clock;
+pub mod decision_budget;
 pub mod disk_thread;
 mod effects;
 mod inbound;
@@ -37,6 +38,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::checkpointing::Checkpointing;
 use self::clock::Clock;
+use self::decision_budget::DecisionBudget;
 use self::disk_thread::{DiskMetrics, DiskThread};
 use self::effects::{Inputs, Performer};
 use self::inbound::Inbound;
@@ -124,7 +126,7 @@ pub async fn start<A: Application>(
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
     let clock = Clock::forgiving(vec![setup.client_pool, setup.member_pool.clone()]);
-    let (fetch_interval, forgetfulness) = (limits.fetch_interval, Forgetfulness::of(&dir));
+    let (budget, forgetfulness) = (DecisionBudget::new(limits.fetch_interval), Forgetfulness::of(&dir));
     let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, durability, make };
     let Restored { replica, application, journal, checkpoints, said, asked, votes } = recovery.run().await?;
 
@@ -156,13 +158,7 @@ pub async fn start<A: Application>(
         mesh: mesh.clone(),
         own: own_sender,
         clients: setup.clients,
-        serving: Serving::new(
-            mesh.clone(),
-            decisions,
-            Arc::clone(checkpoints),
-            damage,
-            (clock.clone(), fetch_interval),
-        ),
+        serving: Serving::new(mesh.clone(), decisions, Arc::clone(checkpoints), damage, clock.clone(), budget),
         checkpointing,
         misbehaviour: Arc::clone(&handle.misbehaviour),
         own_requests: OwnRequests::new(me, session_of_now()),

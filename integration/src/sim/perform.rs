@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use frontend_client::finality::Finality;
-use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, Sealed, Tentative};
+use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, ReplicaId, Sealed, Tentative};
 use replica_host::checkpoint::Checkpoint;
 use replica_host::replica::actions::name_open_sessions;
+use replica_host::replica::decision_budget::DecisionBudget;
 
 use super::checkers::{Observation, Standing};
 use super::keys::body_of;
@@ -149,24 +150,7 @@ impl World {
             Action::Deliver(decision) => self.deliver(place, &decision),
             Action::DeliverTentatively(tentative) => self.deliver_tentatively(place, &tentative),
             Action::Retract => self.retract(place),
-            Action::SendDecisions { to, from } => {
-                let Some(process) = &mut self.nodes[place].process else { return };
-                let (interval, now) = (self.plan.limits.fetch_interval, process.clock(self.now));
-                let allowance = process.allowances.entry(to).or_default();
-                let reserved = allowance.reserve(now, interval, DECISIONS_SERVED_BYTES, DECISIONS_BYTES);
-                let Some(reserved) = reserved else { return };
-                match process.reader.read_decisions(from, reserved, DECISIONS_MAX) {
-                    Ok(batches) if batches.is_empty() => allowance.settle(reserved, 0),
-                    Ok(batches) => {
-                        let message = Message::Decisions(batches);
-                        allowance.settle(reserved, message.encode().len());
-                        self.send(place, Recipients::One(to), message);
-                    }
-                    Err(error) => {
-                        self.trace.say(self.now, || format!("{place} cannot read decisions from {from} on: {error}"));
-                    }
-                }
-            }
+            Action::SendDecisions { to, from } => self.send_decisions(place, to, from),
             Action::TakeCheckpoint { instance, sessions } => self.take_checkpoint(place, instance, sessions),
             Action::KeepStable(stable) => self.keep_stable(place, &stable),
             Action::Truncate(instance) => {
@@ -196,6 +180,24 @@ impl World {
                     self.observe(&Observation::Reported(me, misbehaviour));
                 }
             }
+        }
+    }
+
+    fn send_decisions(&mut self, place: Place, to: ReplicaId, from: InstanceId) {
+        let Some(process) = &mut self.nodes[place].process else { return };
+        let budget = DecisionBudget {
+            interval: self.plan.limits.fetch_interval,
+            interval_bytes_max: DECISIONS_SERVED_BYTES,
+            message_bytes_max: DECISIONS_BYTES,
+            message_decisions_max: DECISIONS_MAX,
+        };
+        let now = process.clock(self.now);
+        let allowance = process.allowances.entry(to).or_default();
+        let Some(reservation) = budget.reserve(allowance, now) else { return };
+        match reservation.read(&process.reader, from, move || allowance) {
+            Ok(Some((message, _))) => self.send(place, Recipients::One(to), message),
+            Ok(None) => {}
+            Err(error) => self.trace.say(self.now, || format!("{place} cannot read decisions from {from} on: {error}")),
         }
     }
 

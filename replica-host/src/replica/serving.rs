@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use mod_smart::allowance::Allowance;
-use mod_smart::limits::{BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX, DECISIONS_PER_MESSAGE_MAX};
 use mod_smart::{InstanceId, Message, ReplicaId};
 use tokio::sync::Semaphore;
 
@@ -14,6 +12,7 @@ use crate::checkpoint::{CheckpointError, CheckpointStore};
 use crate::journal::{JournalError, JournalReader};
 use crate::mesh::MeshHandle;
 use crate::replica::clock::Clock;
+use crate::replica::decision_budget::DecisionBudget;
 
 /// Reads for other replicas.
 #[derive(Debug)]
@@ -26,7 +25,7 @@ pub struct Serving {
     /// What each may still be given of the decision log, by the clock, in a fetch interval.
     allowances: BTreeMap<ReplicaId, Arc<Mutex<Allowance>>>,
     clock: Clock,
-    fetch_interval: Duration,
+    budget: DecisionBudget,
     damage: Arc<DamageSeen>,
 }
 
@@ -64,29 +63,22 @@ impl Serving {
         decisions: JournalReader,
         checkpoints: Arc<CheckpointStore>,
         damage: Arc<DamageSeen>,
-        (clock, fetch_interval): (Clock, Duration),
+        clock: Clock,
+        budget: DecisionBudget,
     ) -> Self {
         let (readings, allowances) = (BTreeMap::new(), BTreeMap::new());
-        Self { mesh, decisions, checkpoints, readings, allowances, clock, fetch_interval, damage }
+        Self { mesh, decisions, checkpoints, readings, allowances, clock, budget, damage }
     }
 
     /// Sends decisions from `from` on, as many as one message takes and as the other may still be given: it asks again.
     pub fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
         let allowance = Arc::clone(self.allowances.entry(to).or_default());
-        let (now, interval) = (self.clock.now(), self.fetch_interval);
-        let reserved = lock(&allowance).reserve(now, interval, BODIES_SERVED_BYTES_MAX, BODIES_PER_MESSAGE_BYTES_MAX);
-        let Some(reserved) = reserved else { return };
+        let now = self.clock.now();
+        let Some(reservation) = self.budget.reserve(&mut lock(&allowance), now) else { return };
         let (decisions, mesh, damage) = (self.decisions.clone(), self.mesh.clone(), Arc::clone(&self.damage));
-        self.read(to, move || match decisions.read_decisions(from, reserved, DECISIONS_PER_MESSAGE_MAX) {
-            Ok(batches) if batches.is_empty() => {
-                lock(&allowance).settle(reserved, 0);
-                tracing::debug!(%to, %from, "asked for decisions not kept here");
-            }
-            Ok(batches) => {
-                let message = Message::Decisions(batches).encode();
-                lock(&allowance).settle(reserved, message.len());
-                mesh.send(to, &message);
-            }
+        self.read(to, move || match reservation.read(&decisions, from, || lock(&allowance)) {
+            Ok(Some((_, encoded))) => mesh.send(to, &encoded),
+            Ok(None) => tracing::debug!(%to, %from, "asked for decisions not kept here"),
             Err(error @ JournalError::NotKept { .. }) => tracing::debug!(%to, %from, %error, "asked for decisions"),
             Err(error) if error.is_damage() => damage.note(&error.to_string()),
             Err(error) => tracing::error!(%error, %from, "cannot read decisions for replica {to}"),
