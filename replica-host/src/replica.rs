@@ -17,7 +17,7 @@ mod inbound;
 pub mod misbehaviour;
 pub mod own_requests;
 pub mod own_votes;
-mod past;
+pub mod past;
 mod progress;
 mod recovery;
 pub mod serving;

@@ -10,6 +10,7 @@ use replica_host::checkpoint::{CheckpointStore, Opened};
 use replica_host::disk::Disk;
 use replica_host::journal::{self, Journal, JournalError};
 use replica_host::replica::own_requests::OwnRequests;
+use replica_host::replica::past;
 
 use super::application::Application;
 use super::checkers::{Observation, Standing};
@@ -50,7 +51,7 @@ impl World {
         let (journal_disk, states_disk) = (Arc::new(node.journal_disk.clone()), Arc::new(node.states_disk.clone()));
         let (store, Opened { newest, damaged }) =
             CheckpointStore::open(states_disk, GROUP).map_err(|error| error.to_string())?;
-        let after = newest.as_ref().map_or(InstanceId(0), |found| found.checkpoint.instance);
+        let after = past::instance_of(newest.as_ref());
         let (opened, is_whole) = self.open_journal(place, &journal_disk, after)?;
         let (mut journal, mut replay) = opened;
         let is_empty = replay.summary().records == 0;
@@ -69,7 +70,7 @@ impl World {
             // Each operator says for himself how much his node proposes at once.
             limits.batch_requests_max = limits.batch_requests_max.saturating_sub(place % 3).max(1);
         }
-        let restored = newest.map(super::recovery::restored);
+        let restored = newest.as_ref().map(past::restored);
         let mut recovered =
             Recovered::new(me, view.clone(), limits.clone(), restored.clone()).map_err(|e| e.to_string())?;
         self.observe(&Observation::Started(me, after));

@@ -37,7 +37,6 @@ mod node;
 mod perform;
 pub mod plan;
 mod queue;
-mod recovery;
 pub mod scenarios;
 mod settling;
 mod speech;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use mod_smart::{GroupId, InstanceId};
+use mod_smart::{GroupId, InstanceId, Restored};
 
 use crate::checkpoint::{Found, Origin};
 use crate::disk::Disk;
@@ -19,8 +19,21 @@ pub(super) enum Useless {
 }
 
 /// The instance after which the newest checkpoint was taken.
-pub(super) fn instance_of(newest: Option<&Found>) -> InstanceId {
+#[must_use]
+pub fn instance_of(newest: Option<&Found>) -> InstanceId {
     newest.map_or(InstanceId(0), |found| found.checkpoint.instance)
+}
+
+/// The protocol's part of a stored checkpoint, for [`mod_smart::Recovered::new`].
+#[must_use]
+pub fn restored(found: &Found) -> Restored {
+    Restored {
+        instance: found.checkpoint.instance,
+        sessions: found.checkpoint.sessions.clone(),
+        manifest: found.manifest.clone(),
+        stable: found.stable.clone(),
+        older: found.older.clone(),
+    }
 }
 
 /// Opens the journal, if it is of use to a replica with this checkpoint.

@@ -161,13 +161,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
 
     /// What stands at the checkpoint, before anything is replayed.
     fn restore(&self, newest: Option<&Found>) -> anyhow::Result<Replayed<A>> {
-        let restored = newest.map(|found| mod_smart::Restored {
-            instance: found.checkpoint.instance,
-            sessions: found.checkpoint.sessions.clone(),
-            manifest: found.manifest.clone(),
-            stable: found.stable.clone(),
-            older: found.older.clone(),
-        });
+        let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
         let application = (self.make)(newest.map(|found| found.checkpoint.application.clone()))?;
         Ok(Replayed { recovered, application, asked: None, votes: OwnVotes::new(self.me) })
