@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use frontend_client::finality::Support;
 use frontend_client::limits::BODY_AFTER_MIN;
-use mod_smart::{FrontendId, Regency, ReplicaId, Sequence, Time, View, Voters};
+use mod_smart::{FrontendId, ReplicaId, Sequence, Time, View, Voters};
 
-use super::frame::{Push, Standing};
+use super::frame::Push;
 use crate::geo::deployment::{Deployment, Pattern, Replies};
 use crate::geo::floor::Scale;
 
@@ -50,8 +51,7 @@ pub(super) struct Client {
 
 #[derive(Debug, Default)]
 struct Tally {
-    decided: Voters,
-    tentative: BTreeMap<Regency, Voters>,
+    support: Support,
     data: Option<Rc<Vec<Bytes>>>,
 }
 
@@ -112,11 +112,7 @@ impl Client {
         }
         let number = push.number;
         let tally = self.tallies.entry(number).or_default().entry(push.signed).or_default();
-        let voters = match push.standing {
-            Standing::Decided => &mut tally.decided,
-            Standing::Tentative(regency) => tally.tentative.entry(regency).or_default(),
-        };
-        voters.insert(ReplicaId(from as u16));
+        tally.support.add(ReplicaId(from as u16), push.finality);
         if tally.data.is_none() {
             tally.data = push.data;
         }
@@ -156,9 +152,7 @@ impl Client {
 
     /// Decided by enough replicas, or written in one regency by enough of those that have not decided it yet.
     fn is_final(&self, tally: &Tally) -> bool {
-        let with_decided = |tentative: Voters| Voters::from_bits(tentative.bits() | tally.decided.bits());
-        self.rule.is_enough(tally.decided)
-            || tally.tentative.values().any(|voters| self.rule.is_enough(with_decided(*voters)))
+        tally.support.together().any(|voters| self.rule.is_enough(voters))
     }
 
     /// When it wants to be woken.

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use blockcutter::{Ahead, CutBlock, Ordering, Output};
+use frontend_client::finality::Finality;
 use frontend_client::message::body_source;
 use mod_smart::message::DecidedBatch;
 use mod_smart::{Action, Decision, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Time, View};
 use replica_host::replica::actions::{Links, Peers, split};
 use replica_host::replica::disk_thread::Batch;
 
-use super::frame::{Frame, Push, Standing};
+use super::frame::{Frame, Push};
 use super::links::Place;
 use super::node::{Node, Wish};
 use super::setup::{Bodies, Cost, Setup};
@@ -99,7 +100,7 @@ impl CoreNode {
                 Action::Deliver(decision) => self.deliver(&decision, wishes),
                 Action::DeliverTentatively(tentative) => {
                     let blocks = self.ahead.execute(&self.ordering, &tentative);
-                    self.push_all(blocks, Standing::Tentative(tentative.regency), wishes);
+                    self.push_all(blocks, Finality::Tentative(tentative.regency), wishes);
                 }
                 Action::Retract => self.ahead.retract(),
                 Action::Report(misbehaviour) => {
@@ -151,13 +152,13 @@ impl CoreNode {
                 _ => {}
             }
         }
-        self.push_all(blocks, Standing::Decided, wishes);
+        self.push_all(blocks, Finality::Decided, wishes);
     }
 
-    fn push_all(&mut self, blocks: Vec<CutBlock>, standing: Standing, wishes: &mut Vec<Wish>) {
+    fn push_all(&mut self, blocks: Vec<CutBlock>, finality: Finality, wishes: &mut Vec<Wish>) {
         for block in blocks {
             wishes.push(Wish::Worked(self.cost.sign));
-            let whole = Push::new(block, standing);
+            let whole = Push::new(block, finality);
             for (client, id) in self.clients.iter().enumerate() {
                 let is_source = body_source(*id, whole.number, &self.view) == self.me;
                 let push = match self.bodies {

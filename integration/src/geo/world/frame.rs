@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use blockcutter::CutBlock;
 use bytes::Bytes;
-use mod_smart::{Message, Regency, Request, Sealed};
+use frontend_client::finality::Finality;
+use mod_smart::{Message, Request, Sealed};
 
 /// Something on its way.
 #[derive(Clone, Debug)]
@@ -42,7 +43,7 @@ pub(super) struct Push {
     pub number: u64,
     /// What was signed: block hash and metadata.
     pub signed: Bytes,
-    pub standing: Standing,
+    pub finality: Finality,
     /// The envelopes, if they are sent.
     pub data: Option<Rc<Vec<Bytes>>>,
     /// Does the client come by the envelopes in another way?
@@ -50,11 +51,11 @@ pub(super) struct Push {
 }
 
 impl Push {
-    pub fn new(block: CutBlock, standing: Standing) -> Self {
+    pub fn new(block: CutBlock, finality: Finality) -> Self {
         Self {
             number: block.header.number,
             signed: [&block.header_hash[..], &block.metadata_value].concat().into(),
-            standing,
+            finality,
             data: Some(Rc::new(block.data)),
             is_data_free: false,
         }
@@ -64,14 +65,6 @@ impl Push {
         let envelopes = self.data.iter().flat_map(|data| data.iter()).map(Bytes::len);
         if self.is_data_free { 0 } else { envelopes.sum() }
     }
-}
-
-/// What a replica says of a block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
-    Decided,
-    /// Written by a quorum in this regency.
-    Tentative(Regency),
 }
 
 impl Frame {

@@ -8,9 +8,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use frontend_client::finality::Finality;
 use mod_smart::{Client, ReplicaId, Request, Sealed, Time, Voters};
 
-use super::frame::{Asked, Frame, Push, Standing, Step};
+use super::frame::{Asked, Frame, Push, Step};
 use super::links::Place;
 use super::node::{Node, Wish};
 use crate::geo::deployment::{Deployment, Pattern};
@@ -123,7 +124,7 @@ impl StepNode {
         if let Some((asked, client)) = reply {
             let signed = Bytes::copy_from_slice(&number.to_be_bytes());
             let data = Some(Rc::new(vec![asked.envelope.clone()]));
-            let push = Push { number, signed, standing: Standing::Decided, data, is_data_free: false };
+            let push = Push { number, signed, finality: Finality::Decided, data, is_data_free: false };
             wishes.push(Wish::Send(client, Frame::Push(push)));
         }
     }
