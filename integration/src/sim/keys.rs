@@ -31,6 +31,15 @@ impl Key {
     pub fn frontend(frontend: FrontendId) -> Self {
         Self::of(3, frontend.0.chunks(8).fold(0, |sum, chunk| mix(sum, word(chunk))))
     }
+
+    /// The key with which a client seals requests. A replica uses its vote key.
+    #[must_use]
+    pub fn client(client: Client) -> Self {
+        match client {
+            Client::Replica(replica) => Self::vote(replica),
+            Client::Frontend(frontend) => Self::frontend(frontend),
+        }
+    }
 }
 
 impl Signer for Key {
@@ -51,11 +60,7 @@ impl Keyring for Keys {
     }
 
     fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
-        let key = match client {
-            Client::Replica(replica) => Key::vote(replica),
-            Client::Frontend(frontend) => Key::frontend(frontend),
-        };
-        key.sign(message) == *signature
+        Key::client(client).sign(message) == *signature
     }
 }
 

@@ -5,43 +5,13 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use bytes::Bytes;
+use integration::sim::keys::{Key, Keys};
 use mod_smart::{
-    Action, Client, Event, Keyring, Limits, Message, Replica, ReplicaId, Request, RequestId, Sealed, Sequence,
-    SessionId, Signature, Signer, Time, View,
+    Action, Event, Limits, Message, Replica, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, View,
 };
 use replica_host::replica::actions::{Links, Peers};
-use sha2::Digest as _;
 
 use super::input::{FRONTEND, GROUP};
-
-/// Signatures that are hashes: they cost no allocation and a different content has a different one.
-pub struct Key(pub Client);
-
-impl Signer for Key {
-    fn sign(&self, message: &[u8]) -> Signature {
-        let (kind, name) = match self.0 {
-            Client::Frontend(frontend) => (0, frontend.0),
-            Client::Replica(replica) => (1, [replica.0 as u8; 32]),
-        };
-        let hash = sha2::Sha256::new().chain_update([kind]).chain_update(name).chain_update(message).finalize();
-        let mut signature = [0; 64];
-        signature[..32].copy_from_slice(&hash);
-        Signature(signature)
-    }
-}
-
-/// Knows everybody.
-struct Keys;
-
-impl Keyring for Keys {
-    fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
-        Key(Client::Replica(replica)).sign(message) == *signature
-    }
-
-    fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
-        Key(client).sign(message) == *signature
-    }
-}
 
 /// A request of the frontend with that number.
 pub fn request(number: u64, body: Bytes) -> Request {
@@ -117,7 +87,7 @@ impl Group {
         match action {
             Action::Persist(record) => drop(black_box(record.encode_in_parts())),
             Action::Sign(to, statement) => {
-                let message = statement.sign(GROUP, me, &Key(Client::Replica(me)));
+                let message = statement.sign(GROUP, me, &Key::vote(me));
                 MemberLinks { group: self, me }.send(to, message);
             }
             Action::Send(to, message) => MemberLinks { group: self, me }.send(to, message),

@@ -7,9 +7,10 @@ use block_store::ledger::Ledger;
 use blockcutter::{BundleBuilder, Verification, judge};
 use bytes::Bytes;
 use fabric_proto::Envelope;
+use integration::sim::keys::Key;
 use mod_smart::InstanceId;
 
-use super::group::{Group, Key, request};
+use super::group::{Group, request};
 use super::input::{self, FRONTEND, GROUP, Stored};
 use super::measure;
 use super::table::Figures;
@@ -59,7 +60,7 @@ fn bundled() -> Figures {
 /// mod-smart: a body is sealed as a request.
 fn sealed() -> Figures {
     let body = input::body(input::envelopes(0));
-    measure(1, || drop(black_box(request(1, body).seal(GROUP, &Key(FRONTEND)))))
+    measure(1, || drop(black_box(request(1, body).seal(GROUP, &Key::client(FRONTEND)))))
 }
 
 fn judged_with_frontends_trusted() -> Figures {
@@ -83,7 +84,7 @@ fn judged(verification: Verification) -> Figures {
 fn agreed_on_by_four() -> Figures {
     let requests = (1..=WARM_UP + COUNTED).map(|number| {
         let body = input::body(input::envelopes(number));
-        request(number, body).seal(GROUP, &Key(FRONTEND)).bytes().clone()
+        request(number, body).seal(GROUP, &Key::client(FRONTEND)).bytes().clone()
     });
     let requests: Vec<Bytes> = requests.collect();
     let (first, counted) = requests.split_at(WARM_UP as usize);
