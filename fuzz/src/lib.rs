@@ -14,6 +14,7 @@
 //! `README.md` beside this crate tells more.
 #![forbid(unsafe_code)]
 
+mod blind;
 pub mod campaign;
 mod configs;
 pub mod corpus;

@@ -75,11 +75,11 @@ fn alter(random: &mut Rng, value: &mut Value) {
         Value::Varint(number) => *number = interesting(random),
         Value::Fixed64(bytes) => bytes[random.usize(..8)] ^= 1 << random.u8(..8),
         Value::Fixed32(bytes) => bytes[random.usize(..4)] ^= 1 << random.u8(..8),
-        Value::Bytes(bytes) => *bytes = crate::mutate::bytes(random, bytes),
+        Value::Bytes(bytes) => *bytes = crate::blind::bytes(random, bytes),
         Value::Message(fields) => {
             let mut bytes = Vec::new();
             write(fields, &mut bytes);
-            *value = Value::Bytes(crate::mutate::bytes(random, &bytes));
+            *value = Value::Bytes(crate::blind::bytes(random, &bytes));
         }
     }
 }
