@@ -21,6 +21,9 @@ use blockcutter::BundleBuilder;
 use fastrand::Rng;
 use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
 
+use crate::sim::channel::genesis::{channel, envelope};
+use crate::sim::keys::{Key, checksum};
+use crate::sim::plan::GROUP;
 use client::{Client, Rule};
 use core_node::CoreNode;
 use frame::Frame;
@@ -29,10 +32,6 @@ use links::{Links, Place};
 use node::{Node, Wish};
 pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
 use step_node::StepNode;
-
-use crate::sim::genesis::{channel, envelope};
-use crate::sim::keys::{Key, checksum};
-use crate::sim::plan::GROUP;
 
 /// What became of a world.
 #[derive(Clone, Debug, PartialEq)]

@@ -93,11 +93,11 @@ pub struct Hand<'a> {
     pub requests: &'a [Sealed<Request>],
     /// The configurations that were in force, the present one last.
     pub configurations: &'a [Arc<ChannelConfig>],
-    pub(super) sent: &'a mut Vec<Outgoing>,
+    pub(crate) sent: &'a mut Vec<Outgoing>,
     /// The STOPDATA that it has shown, of itself and of other liars.
-    pub(super) shown: &'a mut Vec<SignedStopData>,
+    pub(crate) shown: &'a mut Vec<SignedStopData>,
     /// What it has tried, for those who count it.
-    pub(super) tricks: &'a mut Vec<&'static str>,
+    pub(crate) tricks: &'a mut Vec<&'static str>,
 }
 
 /// How many requests a liar remembers.
@@ -105,7 +105,7 @@ pub const REQUESTS_SEEN_MAX: usize = 64;
 
 /// Something that leaves a liar.
 #[derive(Clone, Debug)]
-pub(super) enum Outgoing {
+pub(crate) enum Outgoing {
     Message { delay: Duration, to: ReplicaId, bytes: Bytes },
     Push { delay: Duration, push: BlockPush },
 }

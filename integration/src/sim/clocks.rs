@@ -8,7 +8,7 @@ use super::queue::Place;
 
 /// What each clock shows when the world begins, in microseconds since 1970. Those that are not named begin there.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Clocks(Vec<u64>);
+pub(crate) struct Clocks(Vec<u64>);
 
 impl Clocks {
     /// Half of them are right, the others wrong by seconds or by decades. None is near the year in which numbers end: there
@@ -32,5 +32,5 @@ impl Clocks {
 }
 
 /// Some day in 2026.
-pub(super) const TODAY_US: u64 = 1_780_000_000_000_000;
+pub(crate) const TODAY_US: u64 = 1_780_000_000_000_000;
 const YEAR_US: u64 = 31_600_000_000_000;

@@ -85,14 +85,14 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub(super) fn on_delivered(&mut self, decision: &Decision) {
+    pub(crate) fn on_delivered(&mut self, decision: &Decision) {
         if decision.instance > self.last {
             self.last = decision.instance;
             self.decisions += 1;
         }
     }
 
-    pub(super) fn on_regency(&mut self, regency: Regency) {
+    pub(crate) fn on_regency(&mut self, regency: Regency) {
         if regency > self.regency {
             self.regency_changes += regency.0 - self.regency.0;
             self.regency = regency;
@@ -100,18 +100,18 @@ impl Counts {
         }
     }
 
-    pub(super) fn fault(&mut self, kind: &'static str) {
+    pub(crate) fn fault(&mut self, kind: &'static str) {
         *self.faults.entry(kind).or_default() += 1;
     }
 
-    pub(super) fn liars(&mut self, count: u64) {
+    pub(crate) fn liars(&mut self, count: u64) {
         if count > 0 {
             *self.faults.entry("liar").or_default() += count;
         }
     }
 
     /// What is special about a world.
-    pub(super) fn world(&mut self, plan: &Plan) {
+    pub(crate) fn world(&mut self, plan: &Plan) {
         let Plan { view, limits, .. } = plan;
         let is_special = [
             ("crash-only", view.fault_model() == FaultModel::Crash),
@@ -130,11 +130,11 @@ impl Counts {
     }
 
     /// Once in a world.
-    pub(super) fn feature(&mut self, what: &'static str) {
+    pub(crate) fn feature(&mut self, what: &'static str) {
         *self.worlds.entry(what).or_default() += 1;
     }
 
-    pub(super) fn trick(&mut self, kind: &'static str) {
+    pub(crate) fn trick(&mut self, kind: &'static str) {
         *self.tricks.entry(kind).or_default() += 1;
     }
 
@@ -190,7 +190,7 @@ impl AddAssign<&Self> for Counts {
 }
 
 /// What worlds are called in which several instances are open at once.
-pub(super) const WIDE: &str = "window above 1";
+pub(crate) const WIDE: &str = "window above 1";
 
 /// What was delivered when, and who asked for another leader.
 #[derive(Clone, Debug)]
@@ -208,7 +208,7 @@ pub struct Course {
 }
 
 impl Course {
-    pub(super) const fn new(interval: Duration) -> Self {
+    pub(crate) const fn new(interval: Duration) -> Self {
         Self {
             interval,
             delivered: Vec::new(),
@@ -219,7 +219,7 @@ impl Course {
         }
     }
 
-    pub(super) fn observe(&mut self, now: Time, seen: &Observation<'_>) {
+    pub(crate) fn observe(&mut self, now: Time, seen: &Observation<'_>) {
         match seen {
             Observation::Delivered(_, decision) if decision.instance > self.last => {
                 self.last = decision.instance;

@@ -30,7 +30,7 @@ struct Link {
 
 /// All links.
 #[derive(Debug)]
-pub(super) struct Network {
+pub(crate) struct Network {
     places: usize,
     links: Vec<Link>,
     delays: Delays,

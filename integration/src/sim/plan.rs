@@ -8,10 +8,10 @@ use mod_smart::{FaultModel, GroupId, Limits, ReplicaId, View, Voters};
 use replica_host::journal::JournalOptions;
 
 use super::actors::{self, Make};
+use super::channel::genesis::Writers;
+use super::clients::access::Doors;
 use super::clocks::Clocks;
-use super::doors::Doors;
-use super::genesis::Writers;
-use super::nemesis::FaultKind;
+use super::faults::FaultKind;
 use super::network::Delays;
 
 /// The name of the group in every world.
@@ -38,7 +38,7 @@ pub struct Options {
 
 /// A world before it begins.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub view: View,
     pub limits: Limits,
     /// Do some nodes propose less at once than others?
@@ -90,7 +90,7 @@ pub(super) struct Plan {
 
 /// When the clients of a frontend ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rhythm {
+pub(crate) enum Rhythm {
     /// At random times.
     Random,
     /// At equal distances.
@@ -255,7 +255,7 @@ fn draw_names(has_crowd: bool, random: &mut Rng) -> usize {
 }
 
 /// Do some members weigh more than others?
-pub(super) fn is_weighted(view: &View) -> bool {
+pub(crate) fn is_weighted(view: &View) -> bool {
     view.replicas().any(|one| view.weight(one) != view.weight(ReplicaId(0)))
 }
 

@@ -11,7 +11,6 @@ use mod_smart::{Answer, Digest, RequestId, StableCheckpoint, Time};
 use replica_host::checkpoint::Checkpoint;
 
 use super::actor::{BlockPush, Outgoing};
-use super::nemesis::Relief;
 
 /// A replica (`0..n`) or a frontend (from `n` on).
 pub type Place = usize;
@@ -21,7 +20,7 @@ pub type Life = u32;
 
 /// Something that happens.
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(crate) enum Happening {
     Frame {
         from: Place,
         to: Place,
@@ -55,22 +54,32 @@ pub(super) enum Happening {
     Settled,
 }
 
+/// The end of something that was broken for a while.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Relief {
+    Cuts,
+    Calm,
+    Disk(Place),
+    /// A lying disk loses power now.
+    LyingDisk(Place),
+}
+
 /// A checkpoint on its way to the disk.
 #[derive(Debug)]
-pub(super) struct Saving {
+pub(crate) struct Saving {
     pub checkpoint: Checkpoint,
 }
 
 /// A state that was taken over from others.
 #[derive(Debug)]
-pub(super) struct Installing {
+pub(crate) struct Installing {
     pub stable: StableCheckpoint,
     pub checkpoint: Checkpoint,
 }
 
 /// What travels over a link.
 #[derive(Clone, Debug)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     /// Between replicas.
     Message(Bytes),
     /// A sealed request of a frontend.
@@ -97,7 +106,7 @@ impl Frame {
 }
 
 /// A block as all who hold it share it.
-pub(super) type SharedBlock = Rc<CutBlock>;
+pub(crate) type SharedBlock = Rc<CutBlock>;
 
 #[derive(Debug)]
 struct Planned {
@@ -127,7 +136,7 @@ impl Ord for Planned {
 
 /// The future.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     planned: BinaryHeap<Planned>,
     count: u64,
 }

@@ -11,21 +11,21 @@ use fabric_channel::ChannelConfig;
 use fastrand::Rng;
 use mod_smart::{Digest, Event, InstanceId, Regency, ReplicaId, RequestId, Time, Voters};
 
+use super::Outcome;
+use super::channel::genesis;
 use super::checkers::{self, Checker, Observation, Scene, Standing, Violation};
+use super::clients::frontend::Frontend;
+use super::clients::liar::LiarClient;
 use super::counts::{Counts, Course};
-use super::frontend::Frontend;
-use super::liar_client::LiarClient;
-use super::nemesis::Nemesis;
+use super::faults::{Nemesis, Upgrade};
 use super::network::Network;
 use super::node::Node;
 use super::plan::{Options, Plan};
 use super::queue::{Happening, Life, Place, Queue, SharedBlock};
 use super::trace::Trace;
-use super::upgrade::Upgrade;
-use super::{Outcome, genesis};
 
 /// Everything there is.
-pub(super) struct World {
+pub(crate) struct World {
     pub plan: Plan,
     pub now: Time,
     pub queue: Queue,
@@ -64,7 +64,7 @@ pub(super) struct World {
 
 /// The two halves of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// Anything may go wrong.
     Safety,
     /// Nothing does any more, except that liars lie. Since this time.

@@ -8,7 +8,7 @@ use mod_smart::{Limits, ReplicaId, View};
 
 use super::setup::Setup;
 use crate::geo::deployment::{Deployment, Pattern};
-use crate::sim::genesis::{Writers, opened_with};
+use crate::sim::channel::genesis::{Writers, opened_with};
 use crate::sim::plan::GROUP;
 
 /// The view of a deployment: its replicas in order, so the first one leads.

@@ -16,7 +16,7 @@ struct Any {
 /// The kinds it is made of.
 const KINDS: &[Make] = super::SINGLE;
 
-pub(super) fn make(seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     let liars = (0..).zip(KINDS).map(|(at, make)| make(seed.wrapping_add(at))).collect();
     Box::new(Any { liars, at: (seed % KINDS.len() as u64) as usize, until: Time(0) })
 }

@@ -7,7 +7,7 @@
 use mod_smart::message::{Propose, Status};
 use mod_smart::{Digest, InstanceId, Message, Regency, ReplicaId};
 
-use super::forge;
+use super::tools::forge;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ struct Asker {
     stable: InstanceId,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Asker::default())
 }
 

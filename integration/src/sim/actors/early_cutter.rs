@@ -29,7 +29,7 @@ struct EarlyCutter {
 /// Then it has made its point: what never ends would keep a world from coming to rest.
 const ASKED_MAX: u32 = 300;
 
-pub(super) fn make(seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     Box::new(EarlyCutter { burst: [1, 1, 4][(seed % 3) as usize], ..EarlyCutter::default() })
 }
 

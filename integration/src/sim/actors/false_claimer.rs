@@ -8,7 +8,7 @@
 use mod_smart::message::Status;
 use mod_smart::{InstanceId, Message, Regency, ReplicaId};
 
-use super::forge;
+use super::tools::forge;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ struct FalseClaimer {
     last: Option<Status>,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(FalseClaimer::default())
 }
 

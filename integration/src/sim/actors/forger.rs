@@ -17,8 +17,8 @@ use mod_smart::{
     Sequence, SessionId, StopData, Sync,
 };
 
-use super::forge::{self, Signatures};
-use super::memory::Memory;
+use super::tools::forge::{self, Signatures};
+use super::tools::memory::Memory;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ struct Forger {
     sample: Option<Bytes>,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Forger::default())
 }
 

@@ -8,8 +8,8 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Epoch, InstanceId, Message, ReplicaId};
 
-use super::forge;
-use super::sides::other_batch;
+use super::tools::forge;
+use super::tools::sides::other_batch;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ struct Hasty {
     last: Option<Vote>,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Hasty::default())
 }
 

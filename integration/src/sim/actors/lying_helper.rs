@@ -12,8 +12,8 @@ use bytes::Bytes;
 use mod_smart::message::{DecidedBatch, ProbeReply};
 use mod_smart::{Evidence, Message, Regency, ReplicaId};
 
-use super::forge;
-use super::memory::Memory;
+use super::tools::forge;
+use super::tools::memory::Memory;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ struct LyingHelper {
     memory: Memory,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(LyingHelper::default())
 }
 

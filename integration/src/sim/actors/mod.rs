@@ -5,34 +5,24 @@
 
 mod any;
 mod asker;
-mod censor;
 mod early_cutter;
-mod equivocator;
 mod false_claimer;
-mod forge;
 mod forger;
 mod hasty;
-mod hider;
-mod leaper;
+pub(crate) mod leading;
 mod lying_helper;
-mod memory;
 mod mute;
 mod pass_through;
+mod regency;
 mod replayer;
-mod sides;
-pub(super) mod slow_leader;
-mod smuggler;
-mod stale;
-mod stopper;
-mod twin;
-mod usurper;
-mod whisperer;
-mod withholder;
+mod tools;
 mod wrong_block_signer;
 
 #[cfg(test)]
 mod tests;
 
+use self::leading::{censor, equivocator, slow_leader, smuggler, twin, withholder};
+use self::regency::{hider, leaper, stale, stopper, usurper, whisperer};
 use super::actor::Actor;
 
 /// Makes an actor from a seed.

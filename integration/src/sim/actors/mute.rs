@@ -6,7 +6,7 @@
 
 use mod_smart::{Message, ReplicaId, Time};
 
-use super::sides::{Side, side};
+use super::tools::sides::{Side, side};
 use crate::sim::actor::{Actor, BlockPush, Hand};
 
 /// What it keeps to itself.
@@ -27,7 +27,7 @@ enum Silence {
 #[derive(Debug)]
 struct Mute(Silence);
 
-pub(super) fn make(seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     Box::new(Mute(match seed % 6 {
         0 => Silence::Since(Time(0)),
         1 => Silence::Since(Time(0).after(std::time::Duration::from_millis(seed / 6 % 6_000))),

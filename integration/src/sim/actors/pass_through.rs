@@ -6,7 +6,7 @@ use crate::sim::actor::{Actor, Hand};
 
 struct PassThrough;
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(PassThrough)
 }
 

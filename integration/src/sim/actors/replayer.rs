@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mod_smart::message::Propose;
 use mod_smart::{Epoch, Message, Regency, ReplicaId};
 
-use super::forge;
+use super::tools::forge;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ struct Replayer {
 /// Messages it keeps; which one makes room is left to chance, so that some grow old.
 const HEARD_MAX: usize = 256;
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Replayer::default())
 }
 

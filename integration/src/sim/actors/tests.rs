@@ -162,7 +162,7 @@ fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given(
 
 #[test]
 fn an_equivocator_tells_the_two_halves_two_stories_and_votes_for_both() {
-    let sent = opened(live(&mut *super::equivocator::make(0), 1));
+    let sent = opened(live(&mut *super::leading::equivocator::make(0), 1));
     let mut proposed = BTreeSet::new();
     let mut voted = BTreeSet::new();
     for (to, message) in sent.into_iter().filter(|(to, _)| !LIARS.contains(to)) {
@@ -190,7 +190,7 @@ fn an_equivocator_tells_the_two_halves_two_stories_and_votes_for_both() {
 #[test]
 fn a_hider_shows_syncs_that_are_valid_and_not_the_honest_one() {
     let honest = speech(ReplicaId(1));
-    let sent = opened(live(&mut *super::hider::make(1), 1));
+    let sent = opened(live(&mut *super::regency::hider::make(1), 1));
     let syncs: Vec<Message> = sent.into_iter().map(|(_, m)| m).filter(|m| matches!(m, Message::Sync(_))).collect();
     assert!(!syncs.is_empty());
     assert!(syncs.iter().any(|sync| !honest.contains(sync)));

@@ -15,7 +15,7 @@ struct WrongBlockSigner {
     seed: u64,
 }
 
-pub(super) fn make(seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     Box::new(WrongBlockSigner { seed })
 }
 

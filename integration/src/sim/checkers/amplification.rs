@@ -14,7 +14,7 @@ use mod_smart::limits::{BODIES_SERVED_BYTES_MAX, CHUNKS_SERVED_MAX, STATE_CHUNK_
 use mod_smart::{Message, ReplicaId, Time};
 
 use super::{Checker, Observation, Scene};
-use crate::sim::perform::DECISIONS_SERVED_BYTES;
+use crate::sim::node::perform::DECISIONS_SERVED_BYTES;
 
 #[derive(Default)]
 pub(super) struct Amplification(BTreeMap<(ReplicaId, ReplicaId), Span>);

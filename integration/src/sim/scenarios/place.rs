@@ -7,9 +7,9 @@ use mod_smart::{Limits, View};
 use replica_host::journal::JournalOptions;
 
 use crate::sim::Outcome;
+use crate::sim::channel::genesis::Writers;
+use crate::sim::clients::access::Doors;
 use crate::sim::clocks::Clocks;
-use crate::sim::doors::Doors;
-use crate::sim::genesis::Writers;
 use crate::sim::network::Delays;
 use crate::sim::plan::{Plan, Rhythm};
 use crate::sim::world::World;

@@ -9,7 +9,8 @@ use mod_smart::{Regency, ReplicaId, View};
 
 use super::Report;
 use super::place::{MINUTE, live, saturated};
-use crate::sim::actors::{Make, slow_leader};
+use crate::sim::actors::Make;
+use crate::sim::actors::leading::slow_leader;
 use crate::sim::counts::Course;
 use crate::sim::plan::{GROUP, Plan};
 

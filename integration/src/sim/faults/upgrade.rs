@@ -1,0 +1,80 @@
+//! An upgrade in a world: members of level 1 are replaced one after another, and the level rises amid all other faults.
+//!
+//! Liars ask for it before all have consented. One member may go back after its consent; it stops where the level begins, and is upgraded again.
+
+use std::time::Duration;
+
+use blockcutter::level::Members;
+use blockcutter::{Command, Level, command};
+use fastrand::Rng;
+use mod_smart::{Decision, InstanceId, ReplicaId};
+
+use super::Upgrade;
+use crate::sim::channel::members::Member;
+use crate::sim::node::End;
+use crate::sim::plan::GROUP;
+use crate::sim::queue::{Happening, Place};
+use crate::sim::world::{Phase, World};
+
+impl World {
+    /// Two worlds in seven have one. Nothing is drawn for that, so the other seeds stand for what they would without upgrades.
+    pub fn plan_upgrade(&mut self, seed: u64) -> anyhow::Result<()> {
+        if !matches!(seed % 7, 1 | 3) {
+            return Ok(());
+        }
+        let (key, n, mut random) = (Member::orderer()?, self.nodes.len(), Rng::with_seed(seed));
+        let members = Members::new(GROUP, vec![Member::orderer_key()?; n]);
+        let gone_back = random.bool().then(|| random.usize(..n));
+        self.upgrade = Some(Upgrade { members, key, consents: Vec::new(), gone_back, raised_by: None, random });
+        self.queue.after(self.now, Duration::from_secs(1), Happening::Upgrade);
+        self.counts.feature("members of two levels");
+        Ok(())
+    }
+
+    /// The next member is upgraded, and somebody asks for the level.
+    pub fn upgrade_next(&mut self) {
+        let (n, is_time) = (self.nodes.len(), self.phase == Phase::Safety);
+        let Some(upgrade) = self.upgrade.as_mut().filter(|it| is_time && it.raised_by.is_none()) else { return };
+        self.queue.after(self.now, Duration::from_millis(upgrade.random.u64(1..8_000 / n as u64)), Happening::Upgrade);
+        let (level, next, asker) = (Level::HIGHEST, upgrade.consents.len(), upgrade.random.usize(..n));
+        if next < n {
+            upgrade.consents.push(upgrade.key.signature(&level.consent(GROUP, ReplicaId(next as u16))));
+        }
+        let raise = Command::RaiseLevel { level, consents: upgrade.consents.clone() };
+        if next < n {
+            self.trace.say(self.now, || format!("--- {next} is upgraded, and consents to level {level}"));
+            self.end(next, End::Killed);
+        }
+        if self.nodes[asker].is_up() && (next == n || !self.is_believed(asker)) {
+            self.ask(asker, &[raise]);
+        }
+    }
+
+    /// Checks the level of a member that is about to execute a decision against the decided sequence.
+    pub fn check_level(&mut self, place: Place, level: Level, decision: &Decision) {
+        let (n, is_believed, at) = (self.nodes.len(), self.is_believed(place), decision.instance);
+        let Some(upgrade) = self.upgrade.as_mut().filter(|_| is_believed) else { return };
+        let commands = decision.requests.iter().flat_map(|request| command::decode(request.value().body.clone()));
+        if upgrade.raised_by.is_none() && commands.flatten().any(|it| matches!(it, Command::RaiseLevel { .. })) {
+            upgrade.raised_by = Some(at);
+            self.counts.feature("level raised");
+        }
+        let due = if upgrade.raised_by.is_some_and(|by| by < at) { Level::HIGHEST } else { Level::FIRST };
+        if upgrade.raised_by.is_some() && upgrade.consents.len() < n {
+            self.fail("level", format!("instance {at} raises the level, which not every member can execute"));
+        } else if level != due {
+            self.fail("level", format!("{place} comes to instance {at} at level {level} instead of {due}"));
+        }
+    }
+
+    /// Stops a member whose release lacks the level that this instance needs. It starts again with one that has it.
+    pub fn stops_for_level(&mut self, place: Place, at: InstanceId) -> bool {
+        let upgrade = self.upgrade.as_mut().filter(|upgrade| upgrade.raised_by.is_some_and(|by| by <= at));
+        let lacks = upgrade.is_some_and(|upgrade| upgrade.gone_back.take_if(|it| *it == place).is_some());
+        if lacks {
+            self.counts.feature("stopped for lack of a level");
+            self.end(place, End::Killed);
+        }
+        lacks
+    }
+}

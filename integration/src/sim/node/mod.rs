@@ -1,0 +1,221 @@
+//! One simulated node: what survives its process, and the process.
+
+pub(crate) mod application;
+mod blocks;
+mod checkpoints;
+pub(crate) mod disk;
+pub(crate) mod ledger;
+pub(crate) mod lifecycle;
+pub(crate) mod perform;
+mod sending;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use mod_smart::allowance::Allowance;
+use mod_smart::own_votes::OwnVotes;
+use mod_smart::synchronization::Claim;
+use mod_smart::{Action, Event, Message, Record, Replica, ReplicaId, Request, Sealed, Time};
+use replica_host::checkpoint::CheckpointStore;
+use replica_host::journal::{Journal, JournalReader};
+use replica_host::replica::actions::split;
+use replica_host::replica::disk_thread;
+use replica_host::replica::own_requests::OwnRequests;
+
+use self::application::Application;
+use self::disk::SimDisk;
+use self::ledger::Kept;
+use super::actor::Actor;
+use super::queue::{Frame, Life, Place, SharedBlock};
+
+/// A node, running or not.
+pub(crate) struct Node {
+    pub me: ReplicaId,
+    pub life: Life,
+    /// In a box, because every step takes it out and puts it back.
+    pub process: Option<Box<Process>>,
+    pub is_paused: bool,
+    /// What arrived during a pause.
+    pub inbox: VecDeque<(Place, Frame)>,
+    pub journal_disk: SimDisk,
+    pub states_disk: SimDisk,
+    pub ledger_disk: SimDisk,
+    /// What the last process knew of the ledger: its blocks from number 1 on. Which of them are there the disk says.
+    pub blocks: Vec<SharedBlock>,
+    /// So many of them a sync has covered.
+    pub blocks_synced: usize,
+    pub actor: Option<Box<dyn Actor>>,
+    /// The clients' requests that a liar has seen lately.
+    pub requests_seen: Vec<Sealed<Request>>,
+    /// Since when a liar has sent how many frames.
+    pub sent_lately: (Time, u32),
+    /// How much longer a sync takes than usual.
+    pub disk_delay: Duration,
+    /// A checkpoint was damaged, and nothing else.
+    pub is_state_damaged: bool,
+    /// Its disk came back empty, and it has not spoken since.
+    pub has_lost_disk: bool,
+    /// The process dies when it has performed so many more actions.
+    pub dies_in: Option<u32>,
+    /// The others know of a vote that its journal does not hold.
+    pub has_forgotten: bool,
+}
+
+/// The process of a node.
+pub(crate) struct Process {
+    pub replica: Replica,
+    /// When it started: a replica's clock begins there.
+    pub since: Time,
+    pub journal: Journal,
+    pub reader: JournalReader,
+    pub store: CheckpointStore,
+    pub application: Application,
+    pub kept: Kept,
+    pub votes: OwnVotes,
+    /// What waits for the disk, and what the disk works on.
+    pub waiting: VecDeque<Batch>,
+    pub syncing: Option<Vec<Batch>>,
+    /// What the replica says to itself.
+    pub own: VecDeque<Event>,
+    /// When the next wake is planned.
+    pub wake_at: Option<Time>,
+    pub timer_at: Option<Time>,
+    /// What the node asks for as a client of its own.
+    pub own_requests: OwnRequests,
+    /// What others may still be given of the decision log.
+    pub allowances: BTreeMap<ReplicaId, Allowance>,
+    pub is_saving: bool,
+    pub has_truncated: bool,
+}
+
+pub(crate) type Batch = disk_thread::Batch<Vec<Action>>;
+
+/// How a process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// It is killed; its machine goes on, and nothing that was written is lost.
+    Killed,
+    /// The power fails: what was not synced may be lost.
+    PowerLost,
+}
+
+impl Node {
+    pub fn new(me: ReplicaId, actor: Option<Box<dyn Actor>>) -> Self {
+        Self {
+            me,
+            life: 0,
+            process: None,
+            is_paused: false,
+            inbox: VecDeque::new(),
+            journal_disk: SimDisk::default(),
+            states_disk: SimDisk::default(),
+            ledger_disk: SimDisk::default(),
+            blocks: Vec::new(),
+            blocks_synced: 0,
+            actor,
+            requests_seen: Vec::new(),
+            sent_lately: (Time(0), 0),
+            disk_delay: Duration::ZERO,
+            is_state_damaged: false,
+            has_lost_disk: false,
+            dies_in: None,
+            has_forgotten: false,
+        }
+    }
+
+    /// Is it running and not paused?
+    pub const fn is_up(&self) -> bool {
+        self.process.is_some() && !self.is_paused
+    }
+
+    pub fn remember(&mut self, request: &Sealed<Request>) {
+        if self.actor.is_some() {
+            if self.requests_seen.len() >= 2 * super::actor::REQUESTS_SEEN_MAX {
+                self.requests_seen.drain(..super::actor::REQUESTS_SEEN_MAX);
+            }
+            self.requests_seen.push(request.clone());
+        }
+    }
+
+    /// The requests that a liar is shown.
+    pub fn seen(&self) -> &[Sealed<Request>] {
+        &self.requests_seen[self.requests_seen.len().saturating_sub(super::actor::REQUESTS_SEEN_MAX)..]
+    }
+}
+
+impl Process {
+    /// What a replica's own clock says at this time.
+    pub const fn clock(&self, now: Time) -> Time {
+        Time(now.0 - self.since.0)
+    }
+
+    /// Does its disk not know yet that the replica speaks again? A restart would find it silent.
+    pub fn is_being_readmitted(&self) -> bool {
+        let mut batches = self.waiting.iter().chain(self.syncing.iter().flatten());
+        batches.any(|batch| batch.records.iter().any(|record| matches!(record, Record::Readmitted)))
+    }
+
+    /// When the replica wants to be woken.
+    pub fn deadline(&self) -> Time {
+        Time(self.replica.deadline().0.saturating_add(self.since.0))
+    }
+
+    /// Queues the actions of one step for the disk.
+    pub fn enqueue(&mut self, actions: Vec<Action>) {
+        self.waiting.extend(split(actions).into_iter().flatten());
+    }
+}
+
+/// A message in a few words, for the trace.
+pub(crate) fn describe(message: &Message) -> String {
+    match message {
+        Message::Propose(propose) => {
+            format!(
+                "PROPOSE i{} e{} {} [{}]",
+                propose.instance,
+                propose.epoch,
+                propose.digest(),
+                propose.requests.len()
+            )
+        }
+        Message::Vote(signed) => {
+            let vote = signed.vote;
+            format!("{} i{} e{} {}", format!("{:?}", vote.kind).to_uppercase(), vote.instance, vote.epoch, vote.digest)
+        }
+        Message::Status(status) => format!(
+            "STATUS r{} wants {} delivered {}{}{}",
+            status.regency,
+            status.wants,
+            status.delivered,
+            if status.is_synced { "" } else { " unsynced" },
+            if status.is_silent { " silent" } else { "" }
+        ),
+        Message::FetchBodies(digests) => format!("fetch bodies [{}]", digests.len()),
+        Message::Bodies(bodies) => format!("bodies [{}]", bodies.len()),
+        Message::Offer(requests) => format!("OFFER [{}]", requests.len()),
+        Message::FetchDecisions(from) => format!("fetch decisions from {from}"),
+        Message::Decisions(decisions) => {
+            let span = decisions.first().zip(decisions.last());
+            let span = span.map(|(a, b)| format!("{}..{}", a.proof.instance(), b.proof.instance()));
+            format!("decisions {}", span.unwrap_or_default())
+        }
+        Message::Stop(regency) => format!("STOP r{regency}"),
+        Message::StopData(signed) => {
+            let data = &signed.data;
+            let claims = data.claims.iter().map(|claim| match claim {
+                Claim::Written(written) => format!(" written i{} e{}", written.instance(), written.epoch()),
+                Claim::Decided(proof) => format!(" decided i{} e{}", proof.instance(), proof.epoch()),
+            });
+            format!("STOPDATA r{} delivered {}{}", data.regency, data.delivered.instance(), claims.collect::<String>())
+        }
+        Message::Sync(sync) => format!("SYNC r{} [{}]", sync.regency, sync.collects.len()),
+        Message::FetchBatch(instance, digest) => format!("fetch batch i{instance} {digest}"),
+        Message::Batch(instance, requests) => format!("batch i{instance} [{}]", requests.len()),
+        Message::Checkpoint(signed) => format!("CHECKPOINT {} {}", signed.vote.instance, signed.vote.digest),
+        Message::Stable(checkpoint, _) => format!("stable {}", checkpoint.instance()),
+        Message::FetchChunk(instance, index) => format!("fetch chunk {instance}/{index}"),
+        Message::Chunk(instance, index, bytes) => format!("chunk {instance}/{index} [{}]", bytes.len()),
+        Message::Probe(nonce) => format!("PROBE {nonce:x}"),
+        Message::ProbeReply(reply) => format!("probe reply delivered {}", reply.delivered.instance()),
+    }
+}
