@@ -29,7 +29,7 @@ use core_node::CoreNode;
 use frame::Frame;
 use future::Future;
 use links::{Links, Place};
-use node::{Node, Wish};
+use node::{Effect, Node};
 pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
 use step_node::StepNode;
 
@@ -137,9 +137,9 @@ impl<'a> World<'a> {
                 Happening::Read(from, to, frame) => self.read(from, to, frame),
                 Happening::Wake(place) => self.wake(place),
                 Happening::Synced(place) => {
-                    let mut wishes = Vec::new();
-                    self.nodes[place].synced(at, &mut wishes);
-                    self.grant(place, wishes);
+                    let mut effects = Vec::new();
+                    self.nodes[place].synced(at, &mut effects);
+                    self.grant(place, effects);
                 }
                 Happening::Ask(client) => self.ask(client),
             }
@@ -160,9 +160,9 @@ impl<'a> World<'a> {
     fn read(&mut self, from: Place, to: Place, frame: Frame) {
         self.hash = checksum(self.hash, &[self.now.0, from as u64, to as u64].map(u64::to_be_bytes).concat());
         let Some(node) = self.nodes.get_mut(to) else { return self.client_hears(from, to, frame) };
-        let mut wishes = Vec::new();
-        node.hear(self.now, from, frame, &mut wishes);
-        self.grant(to, wishes);
+        let mut effects = Vec::new();
+        node.receive(self.now, from, frame, &mut effects);
+        self.grant(to, effects);
     }
 
     fn client_hears(&mut self, from: Place, to: Place, frame: Frame) {
@@ -180,15 +180,15 @@ impl<'a> World<'a> {
     fn wake(&mut self, place: Place) {
         self.waking[place] = None;
         if let Some(node) = self.nodes.get_mut(place) {
-            let mut wishes = Vec::new();
+            let mut effects = Vec::new();
             if node.deadline().is_some_and(|deadline| deadline <= self.now) {
-                node.wake(self.now, &mut wishes);
+                node.wake(self.now, &mut effects);
             }
-            return self.grant(place, wishes);
+            return self.grant(place, effects);
         }
         let asked = self.clients[place - self.nodes.len()].on_wake(self.now);
-        let wish = asked.map(|(replica, number)| Wish::Send(replica, Frame::FetchBody(number)));
-        self.grant(place, wish.into_iter().collect());
+        let effect = asked.map(|(replica, number)| Effect::Send(replica, Frame::FetchBody(number)));
+        self.grant(place, effect.into_iter().collect());
     }
 
     fn plan_wake(&mut self, place: Place) {
@@ -204,16 +204,16 @@ impl<'a> World<'a> {
     }
 
     /// Does what a place wants. What it sends leaves when it has done the work before it.
-    fn grant(&mut self, place: Place, wishes: Vec<Wish>) {
-        for wish in wishes {
-            match wish {
-                Wish::Worked(takes) => self.work(place, takes),
-                Wish::Send(to, frame) => {
+    fn grant(&mut self, place: Place, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Worked(takes) => self.work(place, takes),
+                Effect::Send(to, frame) => {
                     self.work(place, self.setup.cost.message);
                     let at = self.links.arrival(self.busy[place].max(self.now), place, to, frame.size());
                     self.future.at(at, Happening::Arrive(place, to, frame));
                 }
-                Wish::Sync => self.future.at(self.now.after(self.setup.cost.sync), Happening::Synced(place)),
+                Effect::Sync => self.future.at(self.now.after(self.setup.cost.sync), Happening::Synced(place)),
             }
         }
         self.plan_wake(place);
@@ -253,9 +253,9 @@ impl<'a> World<'a> {
         let id = RequestId { client: Asker::Frontend(client.id), session: SessionId(1), sequence: client.sequence };
         client.sequence = client.sequence.next();
         let request = Request { id, body }.seal(GROUP, &Key::frontend(client.id));
-        let mut wishes = vec![Wish::Worked(self.setup.cost.sign)];
-        wishes.extend((0..self.nodes.len()).map(|to| Wish::Send(to, Frame::Request(request.clone()))));
-        self.grant(self.nodes.len() + number, wishes);
+        let mut effects = vec![Effect::Worked(self.setup.cost.sign)];
+        effects.extend((0..self.nodes.len()).map(|to| Effect::Send(to, Frame::Request(request.clone()))));
+        self.grant(self.nodes.len() + number, effects);
     }
 
     fn into_outcome(self) -> anyhow::Result<Outcome> {

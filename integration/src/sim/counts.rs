@@ -118,7 +118,7 @@ impl Counts {
             ("weighted", is_weighted(view)),
             (WIDE, limits.instances_open_max > 1),
             ("tentative", limits.tentative),
-            ("doors that differ", plan.doors.differ()),
+            ("doors that differ", plan.access.differ()),
             ("lying client of many names", plan.liar_names > 1),
             ("more clients than are remembered", plan.liar_names > CLIENTS_MAX),
             ("disks lost from the beginning", plan.loses_young),

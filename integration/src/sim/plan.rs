@@ -9,7 +9,7 @@ use replica_host::journal::JournalOptions;
 
 use super::actors::{self, Make};
 use super::channel::genesis::Writers;
-use super::clients::access::Doors;
+use super::clients::access::FrontendAccess;
 use super::clocks::Clocks;
 use super::faults::FaultKind;
 use super::network::Delays;
@@ -68,7 +68,7 @@ pub(crate) struct Plan {
     /// How far a frontend numbers beyond its lowest request that is not held: beyond that it refuses.
     pub frontend_window: u64,
     /// Which nodes take no requests of which frontends, and when.
-    pub doors: Doors,
+    pub access: FrontendAccess,
     /// What the clocks of nodes and frontends show.
     pub clocks: Clocks,
     /// May one more client be there, that lies?
@@ -140,9 +140,9 @@ impl Plan {
         let faults = faults.filter(|fault| may_happen(*fault, &view)).collect();
         // These have a chance of their own, so that what a seed stood for before they came stays as it was.
         let mut apart = Rng::with_seed(options.seed ^ 0x000d_00e5_0f4a_11d0);
-        let doors = match apart.u8(..4) {
-            0 => Doors::draw(&view, liars.iter().map(|(id, _)| *id).collect(), frontends, &mut apart),
-            _ => Doors::default(),
+        let access = match apart.u8(..4) {
+            0 => FrontendAccess::draw(&view, liars.iter().map(|(id, _)| *id).collect(), frontends, &mut apart),
+            _ => FrontendAccess::default(),
         };
         let clocks = Clocks::draw(view.n() + frontends, &mut apart);
         let liar_names = draw_names(options.has_crowd, &mut apart);
@@ -176,7 +176,7 @@ impl Plan {
             update_every: (is_strict || random.u8(..8) == 0).then(|| millis(random, 1_000..4_000)),
             frontends,
             frontend_window,
-            doors,
+            access,
             clocks,
             may_client_lie: true,
             liar_names,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mod_smart::InstanceId;
 
-use super::checkers::{Observation, Standing};
+use super::checkers::{Health, Observation};
 use super::queue::{Happening, Place};
 use super::world::{Phase, World};
 
@@ -14,8 +14,8 @@ impl World {
     pub fn readmit(&mut self, place: Place) {
         let process = self.nodes[place].process.as_ref();
         let speaks = process.is_some_and(|process| !process.replica.is_silent() && !process.is_being_readmitted());
-        if self.standings[place] == Standing::Silenced && speaks {
-            self.standings[place] = Standing::Correct;
+        if self.health[place] == Health::Silenced && speaks {
+            self.health[place] = Health::Correct;
             self.nodes[place].has_lost_disk = false;
             self.counts.readmitted += 1;
             self.trace.say(self.now, || format!("{place} speaks again"));
@@ -39,7 +39,7 @@ impl World {
     /// Is there a replica that needs more decisions to be readmitted? A liar may stay silent for ever, and what is asked for
     /// beyond the goal would not be waited for and look lost.
     pub fn is_load_needed(&self) -> bool {
-        let believed = (0..self.nodes.len()).filter(|place| self.is_believed(*place));
+        let believed = (0..self.nodes.len()).filter(|place| self.is_honest(*place));
         let mut processes = believed.filter_map(|place| self.nodes[place].process.as_ref());
         self.goal.is_none() && processes.any(|process| process.replica.is_silent())
     }
@@ -47,7 +47,7 @@ impl World {
     /// Whoever is not where all should be. At first everything that correct clients asked for is to be ordered; where
     /// that ends is the goal, which everybody must reach: liars may keep the group busy beyond it.
     fn unsettled(&mut self) -> Vec<String> {
-        let believed: Vec<Place> = (0..self.nodes.len()).filter(|place| self.is_believed(*place)).collect();
+        let believed: Vec<Place> = (0..self.nodes.len()).filter(|place| self.is_honest(*place)).collect();
         let unsettled = match self.goal {
             Some((delivered, height)) => self.short_of(&believed, delivered, height),
             None => self.unordered(&believed),

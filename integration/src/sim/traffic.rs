@@ -4,7 +4,7 @@ use blockcutter::Verification;
 use bytes::Bytes;
 use mod_smart::{Event, Message, ReplicaId, Request, Sealed};
 
-use super::checkers::{Observation, Standing};
+use super::checkers::{Health, Observation};
 use super::keys::{Keys, checksum};
 use super::node::describe;
 use super::plan::GROUP;
@@ -38,7 +38,7 @@ impl World {
         match frame {
             Frame::Message(bytes) => self.take_message(place, from, bytes),
             Frame::Submit(bytes) => {
-                if !self.plan.doors.is_open(place, from - self.nodes.len(), self.now) {
+                if !self.plan.access.is_open(place, from - self.nodes.len(), self.now) {
                     return;
                 }
                 let Ok(request) = Sealed::<Request>::open(bytes, GROUP, &Keys) else { return };
@@ -46,7 +46,7 @@ impl World {
                     return;
                 }
                 self.nodes[place].remember(&request);
-                self.hear(place, Event::Request(request));
+                self.receive(place, Event::Request(request));
             }
             Frame::Follow(number) => self.push_from(place, from, number),
             Frame::FetchBody(number) => self.push_body(place, from, number),
@@ -88,7 +88,7 @@ impl World {
                 self.trace.note(self.now, [1, place as u64, from as u64, sum], || {
                     format!("{place} < {from}  rejected: {error}")
                 });
-                if !self.scene().is_faulty(sender) && self.standings[place] != Standing::Liar {
+                if !self.scene().is_faulty(sender) && self.health[place] != Health::Liar {
                     self.fail(
                         "certificate",
                         format!("a message of replica {sender}, which is correct, is refused: {error}"),
@@ -101,11 +101,11 @@ impl World {
         trace.note(self.now, [2, place as u64, from as u64, sum], || {
             format!("{place} < {from}  {}", describe(message.value()))
         });
-        self.observe(&Observation::Heard(self.nodes[place].me, &message));
+        self.observe(&Observation::Received(self.nodes[place].me, &message));
         if self.nodes[place].actor.is_some() && !self.ask_actor(place, sender, message.value()) {
             return;
         }
-        self.hear(place, Event::Message(message));
+        self.receive(place, Event::Message(message));
     }
 
     /// Sends a frame over a link.

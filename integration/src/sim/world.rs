@@ -13,7 +13,7 @@ use mod_smart::{Digest, Event, InstanceId, Regency, ReplicaId, RequestId, Time, 
 
 use super::Outcome;
 use super::channel::genesis;
-use super::checkers::{self, Checker, Observation, Scene, Standing, Violation};
+use super::checkers::{self, Checker, Health, Observation, Scene, Violation};
 use super::clients::frontend::Frontend;
 use super::clients::liar::LiarClient;
 use super::counts::{Counts, Course};
@@ -31,7 +31,7 @@ pub(crate) struct World {
     pub queue: Queue,
     pub network: Network,
     pub nodes: Vec<Node>,
-    pub standings: Vec<Standing>,
+    pub health: Vec<Health>,
     pub frontends: Vec<Frontend>,
     pub liar_client: Option<LiarClient>,
     pub nemesis: Nemesis,
@@ -107,9 +107,9 @@ impl World {
             let session = plan.clocks.session(n + at, beginning_at);
             Frontend::new(at, plan.view.clone(), genesis, (session, plan.frontend_window))
         };
-        let standing = |me| if coalition.contains(me) { Standing::Liar } else { Standing::Correct };
+        let health = |me| if coalition.contains(me) { Health::Liar } else { Health::Correct };
         let mut world = Self {
-            standings: plan.view.replicas().map(standing).collect(),
+            health: plan.view.replicas().map(health).collect(),
             frontends: (0..plan.frontends).map(frontend).collect(),
             liar_client: (random.u8(..4) == 0 && plan.may_client_lie || plan.liar_names > 1)
                 .then(|| LiarClient::new(plan.liar_names, fork(&mut random))),
@@ -222,7 +222,7 @@ impl World {
                 for (here, there) in [(a, b), (b, a)] {
                     let peer = ReplicaId(there as u16);
                     if self.nodes[here].is_up() && self.nodes[there].is_up() {
-                        self.hear(here, Event::Connected(peer));
+                        self.receive(here, Event::Connected(peer));
                     }
                 }
             }
@@ -260,7 +260,7 @@ impl World {
 
     pub fn scene(&self) -> Scene<'_> {
         let (view, window) = (&self.plan.view, self.plan.limits.instances_open_max);
-        Scene { view, window, now: self.now, standings: &self.standings }
+        Scene { view, window, now: self.now, health: &self.health }
     }
 
     /// Shows something to the checkers.
@@ -272,7 +272,7 @@ impl World {
             course.observe(self.now, seen);
         }
         let (view, window) = (&self.plan.view, self.plan.limits.instances_open_max);
-        let scene = Scene { view, window, now: self.now, standings: &self.standings };
+        let scene = Scene { view, window, now: self.now, health: &self.health };
         if let Some(violation) = checkers::observe(&mut self.checkers, &scene, seen) {
             self.fail(violation.property, violation.what);
         }
@@ -302,8 +302,8 @@ impl World {
     }
 
     /// Who is neither a liar nor without a working memory.
-    pub fn is_believed(&self, place: Place) -> bool {
-        self.standings[place] != Standing::Liar
+    pub fn is_honest(&self, place: Place) -> bool {
+        self.health[place] != Health::Liar
     }
 }
 

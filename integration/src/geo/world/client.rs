@@ -68,7 +68,7 @@ impl Rule {
     }
 
     fn is_enough(&self, voters: Voters) -> bool {
-        let is_believed = match &self.enough {
+        let is_reached = match &self.enough {
             Enough::Quorum(view) => view.is_quorum(voters),
             Enough::Weight(scale) => {
                 let weights = voters.iter().filter_map(|voter| scale.weights.get(voter.index()));
@@ -76,7 +76,7 @@ impl Rule {
             }
             Enough::Heads(heads) => voters.len() >= *heads,
         };
-        is_believed && voters.len() >= self.signatures
+        is_reached && voters.len() >= self.signatures
     }
 }
 

@@ -13,7 +13,7 @@ use replica_host::replica::disk_thread::Batch;
 
 use super::frame::{Frame, Push};
 use super::links::Place;
-use super::node::{Node, Wish};
+use super::node::{Effect, Node};
 use super::setup::{Bodies, Cost, Setup};
 use super::view::limits_of;
 use crate::sim::keys::Key;
@@ -66,20 +66,20 @@ impl CoreNode {
         }
     }
 
-    fn work(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn work(&mut self, now: Time, effects: &mut Vec<Effect>) {
         loop {
             while !self.is_syncing
                 && let Some(Batch { records, then: actions }) = self.waiting.pop_front()
             {
                 if records.is_empty() || self.cost.sync.is_zero() {
-                    self.perform_all(actions, wishes);
+                    self.perform_all(actions, effects);
                     continue;
                 }
                 // One sync covers everything that waits.
                 self.syncing = actions;
                 self.syncing.extend(self.waiting.drain(..).flat_map(|batch| batch.then));
                 self.is_syncing = true;
-                wishes.push(Wish::Sync);
+                effects.push(Effect::Sync);
             }
             let Some(event) = self.own.pop_front() else { return };
             let mut actions = Vec::new();
@@ -88,19 +88,19 @@ impl CoreNode {
         }
     }
 
-    fn perform_all(&mut self, actions: Vec<Action>, wishes: &mut Vec<Wish>) {
+    fn perform_all(&mut self, actions: Vec<Action>, effects: &mut Vec<Effect>) {
         for action in actions {
             match action {
                 Action::Sign(to, statement) => {
-                    wishes.push(Wish::Worked(self.cost.sign));
+                    effects.push(Effect::Worked(self.cost.sign));
                     let message = statement.sign(GROUP, self.me, &Key::vote(self.me));
-                    self.send(to, message, wishes);
+                    self.send(to, message, effects);
                 }
-                Action::Send(to, message) => self.send(to, message, wishes),
-                Action::Deliver(decision) => self.deliver(&decision, wishes),
+                Action::Send(to, message) => self.send(to, message, effects),
+                Action::Deliver(decision) => self.deliver(&decision, effects),
                 Action::DeliverTentatively(tentative) => {
                     let blocks = self.ahead.execute(&self.ordering, &tentative);
-                    self.push_all(blocks, Finality::Tentative(tentative.regency), wishes);
+                    self.push_all(blocks, Finality::Tentative(tentative.regency), effects);
                 }
                 Action::Retract => self.ahead.retract(),
                 Action::Report(misbehaviour) => {
@@ -109,7 +109,7 @@ impl CoreNode {
                 Action::SendDecisions { to, from } => {
                     let known = self.decisions.range(from..).map(|(_, batch)| batch.clone());
                     let batches: Vec<DecidedBatch> = known.take(DECISIONS_SENT_MAX).collect();
-                    self.send(Recipients::One(to), Message::Decisions(batches), wishes);
+                    self.send(Recipients::One(to), Message::Decisions(batches), effects);
                 }
                 // Clients of this world ask once and wait for blocks. Nothing is ever restarted, so records are only
                 // waited for; and nobody falls so far behind that it takes over a state.
@@ -124,11 +124,11 @@ impl CoreNode {
         }
     }
 
-    fn send(&mut self, to: Recipients, message: Message, wishes: &mut Vec<Wish>) {
-        NodeLinks { node: self, wishes }.send(to, message);
+    fn send(&mut self, to: Recipients, message: Message, effects: &mut Vec<Effect>) {
+        NodeLinks { node: self, effects }.send(to, message);
     }
 
-    fn deliver(&mut self, decision: &Decision, wishes: &mut Vec<Wish>) {
+    fn deliver(&mut self, decision: &Decision, effects: &mut Vec<Effect>) {
         let mut outputs = Vec::new();
         for request in &decision.requests {
             let request = request.value();
@@ -152,12 +152,12 @@ impl CoreNode {
                 _ => {}
             }
         }
-        self.push_all(blocks, Finality::Decided, wishes);
+        self.push_all(blocks, Finality::Decided, effects);
     }
 
-    fn push_all(&mut self, blocks: Vec<CutBlock>, finality: Finality, wishes: &mut Vec<Wish>) {
+    fn push_all(&mut self, blocks: Vec<CutBlock>, finality: Finality, effects: &mut Vec<Effect>) {
         for block in blocks {
-            wishes.push(Wish::Worked(self.cost.sign));
+            effects.push(Effect::Worked(self.cost.sign));
             let whole = Push::new(block, finality);
             for (client, id) in self.clients.iter().enumerate() {
                 let is_source = body_source(*id, whole.number, &self.view) == self.me;
@@ -167,7 +167,7 @@ impl CoreNode {
                     Bodies::InTurn => Push { data: None, ..whole.clone() },
                     Bodies::Embedded => Push { is_data_free: true, ..whole.clone() },
                 };
-                wishes.push(Wish::Send(self.view.n() + client, Frame::Push(push)));
+                effects.push(Effect::Send(self.view.n() + client, Frame::Push(push)));
             }
             self.blocks.insert(whole.number, whole);
         }
@@ -183,7 +183,7 @@ impl CoreNode {
 
 struct NodeLinks<'a> {
     node: &'a mut CoreNode,
-    wishes: &'a mut Vec<Wish>,
+    effects: &'a mut Vec<Effect>,
 }
 
 impl Links for NodeLinks<'_> {
@@ -194,7 +194,7 @@ impl Links for NodeLinks<'_> {
     fn transmit(&mut self, peers: Peers, message: &Message) {
         let frame = Frame::Message(Rc::new(message.clone()), message.encode().len());
         let peers = self.node.view.replicas().filter(|peer| peers.contains(*peer));
-        self.wishes.extend(peers.map(|peer| Wish::Send(peer.index(), frame.clone())));
+        self.effects.extend(peers.map(|peer| Effect::Send(peer.index(), frame.clone())));
     }
 
     fn loop_back(&mut self, event: Event) {
@@ -203,7 +203,7 @@ impl Links for NodeLinks<'_> {
 }
 
 impl Node for CoreNode {
-    fn hear(&mut self, now: Time, from: Place, frame: Frame, wishes: &mut Vec<Wish>) {
+    fn receive(&mut self, now: Time, from: Place, frame: Frame, effects: &mut Vec<Effect>) {
         match frame {
             Frame::Request(request) => self.own.push_back(Event::Request(request)),
             Frame::Message(message, _) => {
@@ -212,27 +212,27 @@ impl Node for CoreNode {
             }
             Frame::FetchBody(number) => {
                 let known = self.blocks.get(&number).cloned();
-                wishes.extend(known.map(|push| Wish::Send(from, Frame::Push(push))));
+                effects.extend(known.map(|push| Effect::Send(from, Frame::Push(push))));
             }
             Frame::Step(..) | Frame::Push(_) => {}
         }
-        self.work(now, wishes);
+        self.work(now, effects);
     }
 
-    fn synced(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn synced(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.is_syncing = false;
         let actions = std::mem::take(&mut self.syncing);
-        self.perform_all(actions, wishes);
-        self.work(now, wishes);
+        self.perform_all(actions, effects);
+        self.work(now, effects);
     }
 
     fn deadline(&self) -> Option<Time> {
         Some(self.replica.deadline())
     }
 
-    fn wake(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn wake(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.own.push_back(Event::Wake);
-        self.work(now, wishes);
+        self.work(now, effects);
     }
 
     fn complaint(&self) -> Option<String> {

@@ -10,16 +10,16 @@ use super::links::Place;
 /// A replica, of whichever make.
 pub(super) trait Node {
     /// Something has come.
-    fn hear(&mut self, now: Time, from: Place, frame: Frame, wishes: &mut Vec<Wish>);
+    fn receive(&mut self, now: Time, from: Place, frame: Frame, effects: &mut Vec<Effect>);
 
     /// What was to be made durable is.
-    fn synced(&mut self, now: Time, wishes: &mut Vec<Wish>);
+    fn synced(&mut self, now: Time, effects: &mut Vec<Effect>);
 
     /// When it wants to be woken.
     fn deadline(&self) -> Option<Time>;
 
     /// That time has come.
-    fn wake(&mut self, now: Time, wishes: &mut Vec<Wish>);
+    fn wake(&mut self, now: Time, effects: &mut Vec<Effect>);
 
     /// What must not happen in a world without faults, and did.
     fn complaint(&self) -> Option<String>;
@@ -27,7 +27,7 @@ pub(super) trait Node {
 
 /// What a node wants to be done, in order.
 #[derive(Debug)]
-pub(super) enum Wish {
+pub(super) enum Effect {
     Send(Place, Frame),
     /// It has worked for so long; what follows leaves afterwards.
     Worked(Duration),

@@ -13,7 +13,7 @@ use mod_smart::{Client, ReplicaId, Request, Sealed, Time, Voters};
 
 use super::frame::{Asked, Frame, Push, Step};
 use super::links::Place;
-use super::node::{Node, Wish};
+use super::node::{Effect, Node};
 use crate::geo::deployment::{Deployment, Pattern};
 use crate::geo::floor::Scale;
 
@@ -51,7 +51,7 @@ impl StepNode {
         }
     }
 
-    fn on_request(&mut self, from: Place, request: &Sealed<Request>, wishes: &mut Vec<Wish>) {
+    fn on_request(&mut self, from: Place, request: &Sealed<Request>, effects: &mut Vec<Effect>) {
         let number = number_of(request.value());
         let asked = Rc::new(Asked { number, envelope: request.value().body.clone() });
         let state = self.requests.entry(number).or_default();
@@ -61,12 +61,12 @@ impl StepNode {
         state.body = Some((Rc::clone(&asked), from));
         if self.me == 0 && self.pattern != Pattern::ReadOnly {
             state.is_proposed = true;
-            self.tell(Step::Propose(asked), PROPOSE_BYTES, wishes);
+            self.tell(Step::Propose(asked), PROPOSE_BYTES, effects);
         }
-        self.advance(number, wishes);
+        self.advance(number, effects);
     }
 
-    fn on_step(&mut self, from: Place, step: Step, wishes: &mut Vec<Wish>) {
+    fn on_step(&mut self, from: Place, step: Step, effects: &mut Vec<Effect>) {
         let voter = ReplicaId(from as u16);
         let number = match step {
             Step::Propose(asked) => {
@@ -82,11 +82,11 @@ impl StepNode {
                 number
             }
         };
-        self.advance(number, wishes);
+        self.advance(number, effects);
     }
 
     /// Does whatever has become possible for a request.
-    fn advance(&mut self, number: u64, wishes: &mut Vec<Wish>) {
+    fn advance(&mut self, number: u64, effects: &mut Vec<Effect>) {
         let me = ReplicaId(self.me as u16);
         let Some(state) = self.requests.get_mut(&number) else { return };
         let is_known = state.body.is_some() && (state.is_proposed || self.pattern == Pattern::ReadOnly);
@@ -118,39 +118,39 @@ impl StepNode {
         };
         state.is_executed |= reply.is_some();
         for step in said {
-            wishes.push(Wish::Worked(self.sign));
-            self.tell(step, VOTE_BYTES, wishes);
+            effects.push(Effect::Worked(self.sign));
+            self.tell(step, VOTE_BYTES, effects);
         }
         if let Some((asked, client)) = reply {
             let signed = Bytes::copy_from_slice(&number.to_be_bytes());
             let data = Some(Rc::new(vec![asked.envelope.clone()]));
             let push = Push { number, signed, finality: Finality::Decided, data, is_data_free: false };
-            wishes.push(Wish::Send(client, Frame::Push(push)));
+            effects.push(Effect::Send(client, Frame::Push(push)));
         }
     }
 
-    fn tell(&self, step: Step, size: usize, wishes: &mut Vec<Wish>) {
+    fn tell(&self, step: Step, size: usize, effects: &mut Vec<Effect>) {
         let others = (0..self.scale.weights.len()).filter(|other| *other != self.me);
-        wishes.extend(others.map(|other| Wish::Send(other, Frame::Step(step.clone(), size))));
+        effects.extend(others.map(|other| Effect::Send(other, Frame::Step(step.clone(), size))));
     }
 }
 
 impl Node for StepNode {
-    fn hear(&mut self, _now: Time, from: Place, frame: Frame, wishes: &mut Vec<Wish>) {
+    fn receive(&mut self, _now: Time, from: Place, frame: Frame, effects: &mut Vec<Effect>) {
         match frame {
-            Frame::Request(request) => self.on_request(from, &request, wishes),
-            Frame::Step(step, _) => self.on_step(from, step, wishes),
+            Frame::Request(request) => self.on_request(from, &request, effects),
+            Frame::Step(step, _) => self.on_step(from, step, effects),
             Frame::Message(..) | Frame::Push(_) | Frame::FetchBody(_) => {}
         }
     }
 
-    fn synced(&mut self, _now: Time, _wishes: &mut Vec<Wish>) {}
+    fn synced(&mut self, _now: Time, _wishes: &mut Vec<Effect>) {}
 
     fn deadline(&self) -> Option<Time> {
         None
     }
 
-    fn wake(&mut self, _now: Time, _wishes: &mut Vec<Wish>) {}
+    fn wake(&mut self, _now: Time, _wishes: &mut Vec<Effect>) {}
 
     fn complaint(&self) -> Option<String> {
         None

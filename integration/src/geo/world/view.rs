@@ -37,9 +37,9 @@ pub(super) fn limits_of(setup: &Setup) -> Limits {
         tentative: setup.deployment.pattern == Pattern::Tentative,
         instances_open_max: setup.window,
         batch_requests_max: mod_smart::limits::BATCH_REQUESTS_MAX,
-        request_timeout: PATIENCE,
-        request_timeout_max: PATIENCE,
-        pace_floor: PATIENCE,
+        request_timeout: LEADER_TIMEOUT,
+        request_timeout_max: LEADER_TIMEOUT,
+        pace_floor: LEADER_TIMEOUT,
         checkpoint_interval: u64::from(u32::MAX),
         ..Limits::default()
     }
@@ -58,5 +58,5 @@ pub(super) fn application_of(setup: &Setup, view: &View) -> anyhow::Result<Order
     opened_with(view, Writers::Anybody, &size)
 }
 
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3_600);
 const BLOCK_BYTES_MAX: u32 = 64 << 20;

@@ -12,7 +12,7 @@ use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
 struct Asker {
-    standing: Option<Status>,
+    status: Option<Status>,
     proposed: Option<Propose>,
     stable: InstanceId,
 }
@@ -28,7 +28,7 @@ impl Actor for Asker {
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
         match &message {
-            Message::Status(status) => self.standing = Some(*status),
+            Message::Status(status) => self.status = Some(*status),
             Message::Checkpoint(signed) => self.stable = signed.vote.instance,
             Message::Propose(propose) => self.proposed = Some(propose.clone()),
             _ => {}
@@ -44,7 +44,7 @@ impl Actor for Asker {
     }
 
     fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        let Some(standing) = self.standing.filter(|_| hand.random.u8(..4) == 0) else { return };
+        let Some(status) = self.status.filter(|_| hand.random.u8(..4) == 0) else { return };
         let Some(to) = forge::somebody(hand) else { return };
         let kind = hand.random.u8(..6);
         for at in 0..AT_ONCE {
@@ -56,12 +56,12 @@ impl Actor for Asker {
                 (1, Some(propose)) => Message::FetchBatch(propose.instance, propose.digest()),
                 (2, _) => Message::FetchChunk(self.stable, (at % 4) as u32),
                 (3, _) => {
-                    let regency = Regency(standing.regency.0.saturating_sub(at % 2));
-                    Message::Status(Status { regency, is_synced: false, is_proposed: false, ..standing })
+                    let regency = Regency(status.regency.0.saturating_sub(at % 2));
+                    Message::Status(Status { regency, is_synced: false, is_proposed: false, ..status })
                 }
                 (4, _) => Message::Probe(at),
                 // Each question looks as if the answer to the one before had come.
-                _ => Message::FetchDecisions(InstanceId((standing.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
+                _ => Message::FetchDecisions(InstanceId((status.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
             };
             hand.send(to, question);
         }

@@ -38,7 +38,7 @@ impl Actor for Forger {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         self.sample = Some(message.encode());
         if let Message::StopData(honest) = &message
             && hand.random.bool()
@@ -50,7 +50,7 @@ impl Actor for Forger {
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         if let Message::Vote(signed) = message
             && hand.random.u8(..8) == 0
         {

@@ -64,7 +64,7 @@ impl Actor for LyingHelper {
     }
 
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         // Whoever asks hears of checkpoints that are not stable, by the signatures of those who are not enough.
         if matches!(message, Message::FetchDecisions(_) | Message::FetchChunk(..) | Message::Probe(_))
             && let Some((vote, signatures)) = self.memory.checkpoints().next_back()

@@ -50,7 +50,7 @@ impl Checker for Amplification {
 
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         match seen {
-            Observation::Heard(me, message) => {
+            Observation::Received(me, message) => {
                 let span = self.span(scene.now, *me, message.sender());
                 span.heard += message.bytes().len();
                 span.probes += usize::from(matches!(message.value(), Message::Probe(_)));

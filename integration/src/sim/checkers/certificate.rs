@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::{Digest, FaultModel, InstanceId, Message, Record, ReplicaId};
 
-use super::{Checker, Observation, Scene, Standing, signers};
+use super::{Checker, Health, Observation, Scene, signers};
 use crate::sim::keys::Keys;
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Checker for Certificate {
                 })?;
                 let (epoch, digest) = (proof.epoch(), proof.digest());
                 let vote = Vote { kind: VoteKind::Accept, instance, epoch, digest };
-                let honest = proof.voters().iter().filter(|voter| scene.standings[voter.index()] != Standing::Liar);
+                let honest = proof.voters().iter().filter(|voter| scene.health[voter.index()] != Health::Liar);
                 match honest.into_iter().find(|voter| !self.cast.contains(&(*voter, vote))) {
                     Some(voter) => Err(format!(
                         "replica {replica} delivers instance {instance} with a vote that replica {voter} never cast"
@@ -66,7 +66,7 @@ impl Checker for Certificate {
                 self.states.insert((signed.vote.instance, signed.vote.digest));
                 Ok(())
             }
-            Observation::Heard(replica, message) => match message.value() {
+            Observation::Received(replica, message) => match message.value() {
                 Message::Stable(stable, _) if !self.states.contains(&(stable.instance(), stable.digest())) => {
                     Err(format!("replica {replica} takes a checkpoint for stable that only liars have voted for"))
                 }

@@ -33,7 +33,7 @@ impl Collects {
     }
 
     /// Remembers a STOPDATA that is new and that a leader would take.
-    fn hear(&mut self, scene: &Scene<'_>, collect: &SignedStopData) -> Result<(), String> {
+    fn receive(&mut self, scene: &Scene<'_>, collect: &SignedStopData) -> Result<(), String> {
         let known = self.signed.entry(collect.data.regency).or_default();
         let of_sender = || known.iter().filter(|other| other.sender == collect.sender);
         let is_known = of_sender().any(|other| other.data == collect.data);
@@ -121,8 +121,8 @@ impl Checker for Collects {
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         self.provable.observe(scene, seen);
         match seen {
-            Observation::Sent(_, Message::StopData(collect)) => self.hear(scene, collect),
-            Observation::Shown(collect) => self.hear(scene, collect),
+            Observation::Sent(_, Message::StopData(collect)) => self.receive(scene, collect),
+            Observation::Shown(collect) => self.receive(scene, collect),
             Observation::Ended(_) => self.judge_all(scene.view),
             _ => Ok(()),
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::{Digest, Epoch, InstanceId, Message, Record, Regency, ReplicaId, RequestId};
 
-use super::{Checker, Observation, Scene, Standing};
+use super::{Checker, Health, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Durability {
@@ -40,7 +40,7 @@ impl Checker for Durability {
         match seen {
             Observation::Durable(replica, record) => self.word(*replica).on_durable(record),
             Observation::Lost(replica) => self.word(*replica).on_lost(),
-            Observation::Held(replica, id, digest) if scene.standings[replica.index()] != Standing::Amnesiac => {
+            Observation::Held(replica, id, digest) if scene.health[replica.index()] != Health::Amnesiac => {
                 let is_durable = self.word(*replica).bodies_durable.contains(digest) || self.ordered.contains(id);
                 return if is_durable {
                     Ok(())
@@ -51,7 +51,7 @@ impl Checker for Durability {
             Observation::Delivered(_, decision) => {
                 self.ordered.extend(decision.requests.iter().map(|request| request.value().id));
             }
-            Observation::Sent(replica, message) if scene.standings[replica.index()] != Standing::Amnesiac => {
+            Observation::Sent(replica, message) if scene.health[replica.index()] != Health::Amnesiac => {
                 return self
                     .word(*replica)
                     .on_sent(*replica, message)

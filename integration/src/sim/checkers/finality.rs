@@ -26,7 +26,7 @@ impl Checker for Finality {
 
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         match seen {
-            Observation::Foretold(replica, block) => self.sign(scene, *replica, block),
+            Observation::SignedTentatively(replica, block) => self.sign(scene, *replica, block),
             Observation::Cut(replica, block) => {
                 self.decided.entry(block.header.number).or_insert(block.header_hash);
                 self.sign(scene, *replica, block)

@@ -36,7 +36,7 @@ use super::actor::BlockPush;
 
 /// How far a replica may be believed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum Health {
     /// It follows the protocol and its disk keeps its word.
     #[default]
     Correct,
@@ -58,14 +58,14 @@ pub struct Scene<'a> {
     /// The time.
     pub now: Time,
     /// How far each replica may be believed.
-    pub standings: &'a [Standing],
+    pub health: &'a [Health],
 }
 
 impl Scene<'_> {
     /// Does this replica count towards `f`?
     #[must_use]
     pub fn is_faulty(&self, replica: ReplicaId) -> bool {
-        self.standings[replica.index()] != Standing::Correct
+        self.health[replica.index()] != Health::Correct
     }
 }
 
@@ -85,7 +85,7 @@ pub enum Observation<'a> {
     /// The same message leaves for one other replica, as so many bytes.
     Transmitted(ReplicaId, ReplicaId, &'a Message, usize),
     /// A message has come to a replica, or to a liar, and was opened there.
-    Heard(ReplicaId, &'a Sealed<Message>),
+    Received(ReplicaId, &'a Sealed<Message>),
     /// A liar shows a STOPDATA that a liar signed. It need not be valid.
     Shown(&'a SignedStopData),
     /// The application of a replica is given a decision.
@@ -93,7 +93,7 @@ pub enum Observation<'a> {
     /// A replica has cut a block.
     Cut(ReplicaId, &'a CutBlock),
     /// A replica signs a block that is tentative.
-    Foretold(ReplicaId, &'a CutBlock),
+    SignedTentatively(ReplicaId, &'a CutBlock),
     /// A frontend has enough signatures on a block.
     Certified(usize, &'a [(ReplicaId, BlockPush)]),
     /// The process of a replica begins from the state after this instance.

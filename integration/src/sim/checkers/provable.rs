@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use mod_smart::certificate::{SignedVote, Vote, VoteKind};
 use mod_smart::{Digest, Epoch, InstanceId, Message, ReplicaId, Voters};
 
-use super::{Observation, Scene, Standing};
+use super::{Health, Observation, Scene};
 
 /// A decision: the batch, and the first epoch that it can be proven for.
 pub(super) type Decided = (Digest, Epoch);
@@ -23,12 +23,12 @@ pub(super) struct Provable {
 impl Provable {
     pub fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) {
         match seen {
-            Observation::Heard(by, message) => {
+            Observation::Received(by, message) => {
                 if let Message::Vote(signed) = message.value() {
-                    self.hear(scene, *by, signed);
+                    self.receive(scene, *by, signed);
                 }
             }
-            Observation::Sent(by, Message::Vote(signed)) => self.hear(scene, *by, signed),
+            Observation::Sent(by, Message::Vote(signed)) => self.receive(scene, *by, signed),
             Observation::Delivered(_, decision) => {
                 self.note(decision.instance, decision.proof.digest(), decision.epoch);
             }
@@ -48,12 +48,12 @@ impl Provable {
         later.flat_map(|(instance, decided)| decided.iter().map(|one| (*instance, *one)))
     }
 
-    fn hear(&mut self, scene: &Scene<'_>, by: ReplicaId, signed: &SignedVote) {
+    fn receive(&mut self, scene: &Scene<'_>, by: ReplicaId, signed: &SignedVote) {
         let vote = signed.vote;
         if vote.kind != VoteKind::Accept {
             return;
         }
-        let is_liar = |replica: &ReplicaId| scene.standings[replica.index()] == Standing::Liar;
+        let is_liar = |replica: &ReplicaId| scene.health[replica.index()] == Health::Liar;
         let listener = (!is_liar(&by)).then_some(by);
         let voters = self.heard.entry(listener).or_default().entry(vote).or_default();
         voters.insert(signed.voter);

@@ -14,10 +14,10 @@ use crate::sim::queue::Place;
 
 /// The doors of all nodes. Open, where nothing else is said.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Doors(Vec<Closed>);
+pub(crate) struct FrontendAccess(Vec<Refusal>);
 
 #[derive(Clone, Copy, Debug)]
-struct Closed {
+struct Refusal {
     node: Place,
     /// Which frontend; the lying client comes after the last of them.
     client: usize,
@@ -25,7 +25,7 @@ struct Closed {
     until: Time,
 }
 
-impl Doors {
+impl FrontendAccess {
     /// Closes doors by chance. Each of so many honest frontends finds `f + 1` correct nodes open at all times: to whom fewer are
     /// open nothing is promised, because nobody correct need hold what it asks for. To the lying client all may be closed.
     pub fn draw(view: &View, liars: Voters, frontends: usize, random: &mut Rng) -> Self {
@@ -40,7 +40,7 @@ impl Doors {
                 }
                 let from = Time([0, random.u64(..CLOSES_WITHIN_NS)][random.usize(..2)]);
                 let until = Time([u64::MAX, from.0 + random.u64(..CLOSED_FOR_NS)][random.usize(..2)]);
-                closed.push(Closed { node, client, from, until });
+                closed.push(Refusal { node, client, from, until });
             }
         }
         Self(closed)
@@ -48,8 +48,9 @@ impl Doors {
 
     /// Does this node let this client in?
     pub fn is_open(&self, node: Place, client: usize, now: Time) -> bool {
-        let is_closed =
-            |door: &Closed| (door.node, door.client) == (node, client) && door.from <= now && now < door.until;
+        let is_closed = |refusal: &Refusal| {
+            (refusal.node, refusal.client) == (node, client) && refusal.from <= now && now < refusal.until
+        };
         !self.0.iter().any(is_closed)
     }
 
@@ -75,10 +76,10 @@ mod tests {
         let (view, liars) = (View::flat(GROUP, 7).unwrap(), [ReplicaId(0), ReplicaId(4)].into_iter().collect());
         let mut refused = 0;
         for seed in 0..50 {
-            let doors = Doors::draw(&view, liars, 3, &mut Rng::with_seed(seed));
+            let access = FrontendAccess::draw(&view, liars, 3, &mut Rng::with_seed(seed));
             for now in (0..20).map(|second| Time(second * 1_000_000_000)) {
                 for client in 0..3 {
-                    let open = [1, 2, 3, 5, 6].into_iter().filter(|node| doors.is_open(*node, client, now)).count();
+                    let open = [1, 2, 3, 5, 6].into_iter().filter(|node| access.is_open(*node, client, now)).count();
                     assert!(open > view.f(), "seed {seed}: {open} nodes let frontend {client} in");
                     refused += 5 - open;
                 }

@@ -56,7 +56,7 @@ pub(crate) struct Frontend {
 
 /// What a frontend wants to be done.
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum Effect {
     Send(ReplicaId, Frame),
     Acknowledged(RequestId, Digest),
     Certified(Vec<(ReplicaId, BlockPush)>),
@@ -115,9 +115,9 @@ impl Frontend {
     }
 
     /// Numbers a body, seals it and sends it to everybody.
-    pub fn submit(&mut self, body: Bytes, now: Time, wishes: &mut Vec<Wish>) -> Option<Sealed<Request>> {
+    pub fn submit(&mut self, body: Bytes, now: Time, effects: &mut Vec<Effect>) -> Option<Sealed<Request>> {
         self.requests.submit(body, vec![()], self.time(now));
-        self.send(wishes);
+        self.send(effects);
         self.requests.unheld().next_back()
     }
 
@@ -128,11 +128,11 @@ impl Frontend {
         digest: Digest,
         answer: Answer,
         now: Time,
-    ) -> Option<Wish> {
+    ) -> Option<Effect> {
         let answer = RequestAnswer { session: id.session, sequence: id.sequence, digest, answer };
         match self.requests.on_answer(from, &answer, self.time(now)) {
             Answered::Nothing => None,
-            Answered::Held(_) => Some(Wish::Acknowledged(id, digest)),
+            Answered::Held(_) => Some(Effect::Acknowledged(id, digest)),
             Answered::SessionEnded => {
                 self.is_session_ended = true;
                 None
@@ -147,14 +147,14 @@ impl Frontend {
 
     /// Ends the session, or the life of the frontend, and begins another, which its clock gives this number. What is not
     /// acknowledged is asked for anew: that is [`Self::unheld`] then.
-    pub fn begin_session(&mut self, number: SessionId, now: Time, wishes: &mut Vec<Wish>) {
+    pub fn begin_session(&mut self, number: SessionId, now: Time, effects: &mut Vec<Effect>) {
         self.is_session_ended = false;
         self.requests.begin_session(number, self.time(now));
-        self.send(wishes);
+        self.send(effects);
     }
 
     /// Sends again what is due and asks for what is missing.
-    pub fn on_wake(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    pub fn on_wake(&mut self, now: Time, effects: &mut Vec<Effect>) {
         let time = self.time(now);
         if self.breaks.1 <= now {
             let replica = ReplicaId(self.breaks.0 as u16);
@@ -162,28 +162,28 @@ impl Frontend {
             self.requests.on_connected(replica, time);
         }
         self.requests.on_wake(time);
-        self.send(wishes);
+        self.send(effects);
         if let Some((certified, body)) = &mut self.certified {
             let number = self.blocks.next();
             body.go_on(certified.voters, &mut self.silence, time, |source| {
                 self.blocks.on_asked(source);
-                wishes.push(Wish::Send(source, Frame::FetchBody(number)));
+                effects.push(Effect::Send(source, Frame::FetchBody(number)));
                 true
             });
         } else if self.advanced_at.after(FOLLOW_AFTER) <= now {
             self.advanced_at = now;
-            wishes.extend(self.view.replicas().map(|to| Wish::Send(to, Frame::Follow(self.blocks.next()))));
+            effects.extend(self.view.replicas().map(|to| Effect::Send(to, Frame::Follow(self.blocks.next()))));
         }
     }
 
     /// A replica tells of a block.
-    pub fn on_push(&mut self, from: ReplicaId, push: BlockPush, now: Time, wishes: &mut Vec<Wish>) {
+    pub fn on_push(&mut self, from: ReplicaId, push: BlockPush, now: Time, effects: &mut Vec<Effect>) {
         let Some(push) = in_program(push) else { return };
         // What would be held against its sender: here nobody reads that.
         drop(self.blocks.put(from, push));
         while let Some(certified) = self.next_certified(self.time(now)) {
             self.advanced_at = now;
-            wishes.push(Wish::Certified(certified.voters.iter().zip(certified.signatures).collect()));
+            effects.push(Effect::Certified(certified.voters.iter().zip(certified.signatures).collect()));
         }
     }
 
@@ -214,9 +214,9 @@ impl Frontend {
     }
 
     /// What the rules have put into the outboxes goes out.
-    fn send(&self, wishes: &mut Vec<Wish>) {
+    fn send(&self, effects: &mut Vec<Effect>) {
         for (to, outbox) in self.view.replicas().zip(&self.outboxes) {
-            wishes.extend(outbox.take().into_iter().map(|request| Wish::Send(to, Frame::Submit(request))));
+            effects.extend(outbox.take().into_iter().map(|request| Effect::Send(to, Frame::Submit(request))));
         }
     }
 

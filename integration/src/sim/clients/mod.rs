@@ -11,7 +11,7 @@ use blockcutter::BundleBuilder;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Request, Sealed};
 
-use self::frontend::Wish;
+use self::frontend::Effect;
 use super::actor::BlockPush;
 use super::channel::genesis::{Writers, channel, envelope};
 use super::channel::members::signed_envelope;
@@ -69,11 +69,11 @@ impl World {
     }
 
     fn submit_body(&mut self, at: usize, body: Bytes) {
-        let mut wishes = Vec::new();
-        let request = self.frontends[at].submit(body, self.now, &mut wishes);
+        let mut effects = Vec::new();
+        let request = self.frontends[at].submit(body, self.now, &mut effects);
         self.counts.requests += 1;
         self.observe_submitted(request);
-        self.grant(at, wishes);
+        self.grant(at, effects);
     }
 
     /// An administrator changes how many envelopes make a block, through some frontend and the configuration that it knows.
@@ -100,13 +100,13 @@ impl World {
 
     pub fn frontend_wake(&mut self, at: usize) {
         self.queue.after(self.now, Duration::from_millis(40), Happening::FrontendWake(at));
-        let mut wishes = Vec::new();
+        let mut effects = Vec::new();
         if self.frontends[at].is_session_ended() {
             self.counts.forgotten += 1;
-            self.begin_session(at, &mut wishes);
+            self.begin_session(at, &mut effects);
         }
-        self.frontends[at].on_wake(self.now, &mut wishes);
-        self.grant(at, wishes);
+        self.frontends[at].on_wake(self.now, &mut effects);
+        self.grant(at, effects);
         if at == 0 {
             (0..self.nodes.len()).for_each(|place| self.ask_for_what_is_not_held(place));
             self.observe_load();
@@ -114,13 +114,13 @@ impl World {
     }
 
     /// A frontend begins again; what was not acknowledged is asked for under new numbers.
-    pub fn begin_session(&mut self, at: usize, wishes: &mut Vec<Wish>) {
+    pub fn begin_session(&mut self, at: usize, effects: &mut Vec<Effect>) {
         // What was under way may be ordered under its old number, or may not.
         for request in self.frontends[at].unheld() {
             self.outstanding.remove(&request.value().id);
         }
         let number = self.plan.clocks.session(self.nodes.len() + at, self.now);
-        self.frontends[at].begin_session(number, self.now, wishes);
+        self.frontends[at].begin_session(number, self.now, effects);
         let again: Vec<_> = self.frontends[at].unheld().collect();
         self.observe_submitted(again);
     }
@@ -133,26 +133,26 @@ impl World {
     }
 
     pub fn frontend_hears(&mut self, at: usize, from: Place, frame: Frame) {
-        let (from, mut wishes) = (ReplicaId(from as u16), Vec::new());
+        let (from, mut effects) = (ReplicaId(from as u16), Vec::new());
         match frame {
             Frame::Answer(id, digest, answer) => {
-                wishes.extend(self.frontends[at].on_answer(from, id, digest, answer, self.now));
+                effects.extend(self.frontends[at].on_answer(from, id, digest, answer, self.now));
             }
-            Frame::Push(push) => self.frontends[at].on_push(from, push, self.now, &mut wishes),
+            Frame::Push(push) => self.frontends[at].on_push(from, push, self.now, &mut effects),
             _ => {}
         }
-        self.grant(at, wishes);
+        self.grant(at, effects);
     }
 
-    pub fn grant(&mut self, at: usize, wishes: Vec<Wish>) {
-        for wish in wishes {
-            match wish {
-                Wish::Send(to, frame) => self.transmit(self.nodes.len() + at, to.index(), &frame),
-                Wish::Acknowledged(id, digest) => {
+    pub fn grant(&mut self, at: usize, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Send(to, frame) => self.transmit(self.nodes.len() + at, to.index(), &frame),
+                Effect::Acknowledged(id, digest) => {
                     self.counts.acknowledged += 1;
                     self.observe(&Observation::Acknowledged(id, digest));
                 }
-                Wish::Certified(pushes) => self.on_certified(at, &pushes),
+                Effect::Certified(pushes) => self.on_certified(at, &pushes),
             }
         }
     }

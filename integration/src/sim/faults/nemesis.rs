@@ -8,7 +8,7 @@ use std::time::Duration;
 use mod_smart::{FaultModel, Time};
 
 use super::FaultKind;
-use crate::sim::checkers::{Observation, Standing};
+use crate::sim::checkers::{Health, Observation};
 use crate::sim::node::End;
 use crate::sim::queue::{Happening, Place, Relief};
 use crate::sim::world::{Phase, World};
@@ -34,15 +34,14 @@ impl World {
     /// A group that is being founded has written nothing: who loses power in it cannot be told from who lost a disk. Who did lose
     /// one is not waited for.
     pub fn is_founded(&mut self) -> bool {
-        let mut members = self.standings.iter().zip(&self.nodes);
-        self.nemesis.is_founded |=
-            members.all(|(standing, node)| *standing != Standing::Silenced || node.has_lost_disk);
+        let mut members = self.health.iter().zip(&self.nodes);
+        self.nemesis.is_founded |= members.all(|(health, node)| *health != Health::Silenced || node.has_lost_disk);
         self.nemesis.is_founded
     }
 
     /// Is this a member that has never spoken, because its group is being founded?
     fn is_new(&self, place: Place) -> bool {
-        self.standings[place] == Standing::Silenced && !self.nodes[place].has_lost_disk && !self.nemesis.is_founded
+        self.health[place] == Health::Silenced && !self.nodes[place].has_lost_disk && !self.nemesis.is_founded
     }
 
     fn inflict(&mut self, kind: FaultKind) -> bool {
@@ -114,9 +113,9 @@ impl World {
             }
             FaultKind::FrontendRestart => {
                 let at = self.nemesis.random.usize(..self.frontends.len());
-                let mut wishes = Vec::new();
-                self.begin_session(at, &mut wishes);
-                self.grant(at, wishes);
+                let mut effects = Vec::new();
+                self.begin_session(at, &mut effects);
+                self.grant(at, effects);
                 true
             }
         }
@@ -159,13 +158,13 @@ impl World {
 
     /// Breaks the word of a disk, if the group can bear one more replica like that.
     pub fn break_disk(&mut self, kind: FaultKind, victim: Place) -> bool {
-        let is_sound = |place: Place| self.standings[place] == Standing::Correct || self.is_new(place);
+        let is_sound = |place: Place| self.health[place] == Health::Correct || self.is_new(place);
         let faulty = (0..self.nodes.len()).filter(|place| !is_sound(*place)).count();
         if !is_sound(victim) || faulty >= self.forgetful_max() {
             return false;
         }
         if kind == FaultKind::LostSync {
-            self.standings[victim] = Standing::Amnesiac;
+            self.health[victim] = Health::Amnesiac;
             self.nodes[victim].journal_disk.begin_lying();
             let wait = self.draw_wait(20..800);
             self.queue.after(self.now, wait, Happening::Relief(Relief::LyingDisk(victim)));
@@ -182,7 +181,7 @@ impl World {
                 node.ledger_disk = crate::sim::node::disk::SimDisk::default();
                 node.blocks_synced = 0;
                 node.has_lost_disk = true;
-                self.standings[victim] = Standing::Silenced;
+                self.health[victim] = Health::Silenced;
             }
             _ => {
                 let is_states = random.u8(..4) == 0;
@@ -191,7 +190,7 @@ impl World {
                 let Some(file) = file else { return true };
                 node.is_state_damaged = is_states;
                 self.trace.say(self.now, || format!("{victim}: {file} is damaged"));
-                self.standings[victim] = Standing::Amnesiac;
+                self.health[victim] = Health::Amnesiac;
             }
         }
         let me = self.nodes[victim].me;

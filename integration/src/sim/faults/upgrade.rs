@@ -45,15 +45,15 @@ impl World {
             self.trace.say(self.now, || format!("--- {next} is upgraded, and consents to level {level}"));
             self.end(next, End::Killed);
         }
-        if self.nodes[asker].is_up() && (next == n || !self.is_believed(asker)) {
+        if self.nodes[asker].is_up() && (next == n || !self.is_honest(asker)) {
             self.ask(asker, &[raise]);
         }
     }
 
     /// Checks the level of a member that is about to execute a decision against the decided sequence.
     pub fn check_level(&mut self, place: Place, level: Level, decision: &Decision) {
-        let (n, is_believed, at) = (self.nodes.len(), self.is_believed(place), decision.instance);
-        let Some(upgrade) = self.upgrade.as_mut().filter(|_| is_believed) else { return };
+        let (n, is_honest, at) = (self.nodes.len(), self.is_honest(place), decision.instance);
+        let Some(upgrade) = self.upgrade.as_mut().filter(|_| is_honest) else { return };
         let commands = decision.requests.iter().flat_map(|request| command::decode(request.value().body.clone()));
         if upgrade.raised_by.is_none() && commands.flatten().any(|it| matches!(it, Command::RaiseLevel { .. })) {
             upgrade.raised_by = Some(at);

@@ -100,7 +100,7 @@ impl World {
         }
         self.send(place, Recipients::Others, Message::Bodies(requests.clone()));
         for request in requests {
-            self.hear(place, Event::Request(request));
+            self.receive(place, Event::Request(request));
         }
     }
 }

@@ -57,7 +57,7 @@ impl World {
             Ok(manifest) => {
                 self.counts.checkpoints += 1;
                 self.observe_state(place, me, &manifest, instance);
-                self.hear(place, Event::CheckpointTaken { instance, manifest });
+                self.receive(place, Event::CheckpointTaken { instance, manifest });
                 self.check_base(place);
             }
             Err(error) => {
@@ -74,7 +74,7 @@ impl World {
             process.store.instances().contains(&base.instance())
                 || process.store.stable_instance() > Some(base.instance())
         };
-        if self.is_believed(place) && !process.replica.base_checkpoint().is_some_and(is_kept) {
+        if self.is_honest(place) && !process.replica.base_checkpoint().is_some_and(is_kept) {
             self.fail("liveness", format!("{place} has cut its journal and has no stable state to give"));
         }
     }
@@ -83,7 +83,7 @@ impl World {
         self.trace.note(self.now, [7, place as u64, at.0, 0], || {
             format!("{place} has saved checkpoint {at} {}", manifest.digest())
         });
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             self.observe(&Observation::State(me, at, manifest.digest()));
         }
     }
@@ -130,10 +130,10 @@ impl World {
         self.trace.note(self.now, [8, place as u64, instance.0, 0], || {
             format!("{place} goes on from the state after {instance}")
         });
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             self.observe(&Observation::Installed(me, instance));
         }
-        self.hear(place, Event::StateInstalled(instance));
+        self.receive(place, Event::StateInstalled(instance));
         self.plan_cut_timer(place);
     }
 }

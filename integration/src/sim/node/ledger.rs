@@ -17,13 +17,13 @@ use crate::sim::queue::{Place, SharedBlock};
 use crate::sim::world::World;
 
 /// The ledger of one process.
-pub(crate) struct Kept {
-    ledger: Ledger,
+pub(crate) struct NodeLedger {
+    store: Ledger,
     disk: SimDisk,
     synced_at: Time,
 }
 
-impl Kept {
+impl NodeLedger {
     /// Opens the ledger on this disk. A disk that loses nothing but what was not synced leaves no damage.
     pub fn open(disk: &SimDisk, genesis: &Bytes, now: Time) -> Result<Self, LedgerError> {
         let disk = disk.of_one_life();
@@ -31,12 +31,12 @@ impl Kept {
         if ledger.height() == 0 {
             ledger.append(0, genesis.clone())?;
         }
-        Ok(Self { ledger, disk, synced_at: now })
+        Ok(Self { store: ledger, disk, synced_at: now })
     }
 
     /// Blocks from number 1 on, and the header hash of the last.
     pub fn tip(&self) -> (usize, [u8; 32]) {
-        self.ledger.tip().map_or((0, [0; 32]), |tip| (tip.number as usize, tip.header_hash))
+        self.store.tip().map_or((0, [0; 32]), |tip| (tip.number as usize, tip.header_hash))
     }
 
     fn append(&self, blocks: &[SharedBlock]) -> Result<(), LedgerError> {
@@ -44,14 +44,14 @@ impl Kept {
             let metadata = block_metadata(block.last_config, Bytes::new(), Vec::new());
             let data = BlockData { data: block.data.clone() };
             let encoded = Block { header: Some(block.header.clone()), data: Some(data), metadata: Some(metadata) };
-            self.ledger.append(block.header.number, encoded.encode_to_vec().into())?;
+            self.store.append(block.header.number, encoded.encode_to_vec().into())?;
         }
         Ok(())
     }
 }
 
 /// Its process ends, and with it everything it would still have liked to write.
-impl Drop for Kept {
+impl Drop for NodeLedger {
     fn drop(&mut self) {
         self.disk.end_life();
     }
@@ -61,24 +61,24 @@ impl World {
     /// Writes the blocks that a node has come to have. Says whether it goes on.
     pub fn keep_blocks(&mut self, place: Place) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
-        let kept = process.kept.append(&process.application.blocks);
-        self.goes_on_after(place, kept)
+        let appended = process.ledger.append(&process.application.blocks);
+        self.goes_on_after(place, appended)
     }
 
     /// Makes them durable, if it is time. Says whether the node goes on.
     pub fn sync_blocks_now_and_then(&mut self, place: Place) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
-        process.kept.synced_at.after(SYNC_INTERVAL) > self.now || self.sync_blocks(place)
+        process.ledger.synced_at.after(SYNC_INTERVAL) > self.now || self.sync_blocks(place)
     }
 
     /// The same at once.
     pub fn sync_blocks(&mut self, place: Place) -> bool {
         let node = &mut self.nodes[place];
         let Some(process) = &mut node.process else { return false };
-        process.kept.synced_at = self.now;
-        let synced = process.kept.ledger.sync();
+        process.ledger.synced_at = self.now;
+        let synced = process.ledger.store.sync();
         if synced.is_ok() {
-            node.blocks_synced = process.kept.tip().0;
+            node.blocks_synced = process.ledger.tip().0;
         }
         self.goes_on_after(place, synced)
     }

@@ -13,9 +13,9 @@ use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past;
 
 use super::application::Application;
-use super::ledger::Kept;
+use super::ledger::NodeLedger;
 use super::{End, Process};
-use crate::sim::checkers::{Observation, Standing};
+use crate::sim::checkers::{Health, Observation};
 use crate::sim::plan::GROUP;
 use crate::sim::queue::{Happening, Place};
 use crate::sim::world::{Phase, World};
@@ -30,7 +30,7 @@ impl World {
         self.nodes[place].states_disk.memory().heal();
         self.nodes[place].ledger_disk.memory().heal();
         match self.recover(place) {
-            Ok(said) => self.begin_to_speak(place, said),
+            Ok(said) => self.go_online(place, said),
             // A disk that is not as this node left it is a fault of the world or of the program.
             Err(what) => self.fail("durability", format!("node {place} does not recover: {what}")),
         }
@@ -51,7 +51,7 @@ impl World {
             None => Application::new(self.beginning.clone(), Vec::new(), self.plan.padding, self.now),
         };
         let mut application = beginning.clone();
-        let kept = self.open_ledger(place)?;
+        let ledger = self.open_ledger(place)?;
         application.blocks.clone_from(&self.nodes[place].blocks);
         if application.height() < application.tip() && !application.fill(&self.chain) {
             return Err("blocks that the checkpoint speaks of are nowhere".to_owned());
@@ -72,7 +72,7 @@ impl World {
         for record in &mut replay {
             records += 1;
             let record = record.map_err(|error| error.to_string())?;
-            if self.is_believed(place) {
+            if self.is_honest(place) {
                 // Whatever of an interrupted commit is found again was made durable by the opening.
                 self.observe(&Observation::Durable(me, &record));
             }
@@ -83,7 +83,7 @@ impl World {
             }
             for action in actions.drain(..) {
                 if let Action::Deliver(decision) = action {
-                    if self.is_believed(place) {
+                    if self.is_honest(place) {
                         self.observe(&Observation::Delivered(me, &decision));
                         // All may have ended in the middle of it, on a disk that was full.
                         self.note_ordered(&decision);
@@ -99,7 +99,7 @@ impl World {
         }
         let is_lost = problem.is_some();
         if let Some(problem) = problem {
-            if self.standings[place] == Standing::Correct {
+            if self.health[place] == Health::Correct {
                 return Err(problem);
             }
             // The records are sound and do not fit together: something between them was lost.
@@ -119,7 +119,7 @@ impl World {
         } else {
             recovered.finish(&mut said)
         };
-        self.judge_start(place, replica.is_silent());
+        self.update_health(place, replica.is_silent());
         self.trace.note(self.now, [3, place as u64, replica.delivered().0, records], || {
             let torn = summary.torn.map(|torn| format!(", {} torn bytes", torn.bytes)).unwrap_or_default();
             format!(
@@ -131,15 +131,15 @@ impl World {
         self.counts.restarts += u64::from(self.nodes[place].life > 0);
         self.counts.torn += u64::from(summary.torn.is_some());
         self.nodes[place].has_forgotten = false;
-        self.host(place, replica, (journal, store), (application, kept, votes));
+        self.host(place, replica, (journal, store), (application, ledger, votes));
         Ok(said)
     }
 
     /// Opens the ledger: no block is missing that a sync has covered.
-    fn open_ledger(&mut self, place: Place) -> Result<Kept, String> {
+    fn open_ledger(&mut self, place: Place) -> Result<NodeLedger, String> {
         let (now, node) = (self.now, &mut self.nodes[place]);
-        let kept = Kept::open(&node.ledger_disk, &self.genesis, now).map_err(|error| error.to_string())?;
-        let (height, hash) = kept.tip();
+        let ledger = NodeLedger::open(&node.ledger_disk, &self.genesis, now).map_err(|error| error.to_string())?;
+        let (height, hash) = ledger.tip();
         if height < node.blocks_synced {
             return Err(format!("of {} blocks that were synced the ledger has {height}", node.blocks_synced));
         }
@@ -148,20 +148,20 @@ impl World {
         node.blocks.truncate(height);
         let known = node.blocks.last().map_or(height == 0, |block| block.header_hash == hash);
         if node.blocks.len() == height && known {
-            Ok(kept)
+            Ok(ledger)
         } else {
             Err(format!("the ledger holds another block {height}"))
         }
     }
 
     /// A node that knows of its loss is silent; one whose journal came to no harm is as it was.
-    fn judge_start(&mut self, place: Place, is_silent: bool) {
+    fn update_health(&mut self, place: Place, is_silent: bool) {
         let damage = std::mem::take(&mut self.nodes[place].is_state_damaged);
-        self.standings[place] = match self.standings[place] {
-            Standing::Liar => Standing::Liar,
-            _ if is_silent => Standing::Silenced,
-            Standing::Amnesiac if damage => Standing::Correct,
-            standing => standing,
+        self.health[place] = match self.health[place] {
+            Health::Liar => Health::Liar,
+            _ if is_silent => Health::Silenced,
+            Health::Amnesiac if damage => Health::Correct,
+            health => health,
         };
     }
 
@@ -180,7 +180,7 @@ impl World {
         }
         match open() {
             Ok(opened) => Ok((opened, true)),
-            Err(error) if error.is_damage() && self.standings[place] != Standing::Correct => {
+            Err(error) if error.is_damage() && self.health[place] != Health::Correct => {
                 journal::set_aside(&**disk, GROUP).map_err(|error| error.to_string())?;
                 Ok((open().map_err(|error: JournalError| error.to_string())?, false))
             }
@@ -197,7 +197,7 @@ impl World {
         place: Place,
         replica: Replica,
         (journal, store): (Journal, CheckpointStore),
-        (application, kept, votes): (Application, Kept, OwnVotes),
+        (application, ledger, votes): (Application, NodeLedger, OwnVotes),
     ) {
         let session = self.plan.clocks.session(place, self.now);
         let process = Process {
@@ -207,7 +207,7 @@ impl World {
             journal,
             store,
             application,
-            kept,
+            ledger,
             votes,
             waiting: std::collections::VecDeque::new(),
             syncing: None,
@@ -222,7 +222,7 @@ impl World {
         self.nodes[place].process = Some(Box::new(process));
     }
 
-    fn begin_to_speak(&mut self, place: Place, said: Vec<Action>) {
+    fn go_online(&mut self, place: Place, said: Vec<Action>) {
         // What was cut once more while it recovered.
         self.keep_blocks(place);
         if let Some(process) = &mut self.nodes[place].process {
@@ -239,7 +239,7 @@ impl World {
         self.plan_cut_timer(place);
         for other in 0..self.nodes.len() {
             if other != place && self.nodes[other].is_up() {
-                self.hear(other, Event::Connected(ReplicaId(place as u16)));
+                self.receive(other, Event::Connected(ReplicaId(place as u16)));
             }
         }
     }
@@ -268,7 +268,7 @@ impl World {
             drop(process.journal.commit());
         }
         node.blocks = process.application.blocks;
-        drop((process.journal, process.kept));
+        drop((process.journal, process.ledger));
         node.journal_disk.memory().heal();
         node.ledger_disk.memory().heal();
         if end == End::PowerLost {

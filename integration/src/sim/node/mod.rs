@@ -24,7 +24,7 @@ use replica_host::replica::own_requests::OwnRequests;
 
 use self::application::Application;
 use self::disk::SimDisk;
-use self::ledger::Kept;
+use self::ledger::NodeLedger;
 use super::actor::Actor;
 use super::queue::{Frame, Life, Place, SharedBlock};
 
@@ -70,7 +70,7 @@ pub(crate) struct Process {
     pub reader: JournalReader,
     pub store: CheckpointStore,
     pub application: Application,
-    pub kept: Kept,
+    pub ledger: NodeLedger,
     pub votes: OwnVotes,
     /// What waits for the disk, and what the disk works on.
     pub waiting: VecDeque<Batch>,

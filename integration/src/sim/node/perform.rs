@@ -9,14 +9,14 @@ use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::decision_budget::DecisionBudget;
 
 use super::{Batch, End};
-use crate::sim::checkers::{Observation, Standing};
+use crate::sim::checkers::{Health, Observation};
 use crate::sim::keys::body_of;
 use crate::sim::queue::{Happening, Installing, Life, Place, SharedBlock};
 use crate::sim::world::World;
 
 impl World {
     /// The replica of a running node hears an event, and the node does what it can about it.
-    pub fn hear(&mut self, place: Place, event: Event) {
+    pub fn receive(&mut self, place: Place, event: Event) {
         let Some(process) = &mut self.nodes[place].process else { return };
         process.own.push_back(event);
         self.work(place);
@@ -49,7 +49,7 @@ impl World {
                 self.take_over(place, &orphans);
             }
             self.readmit(place);
-            if self.is_believed(place) {
+            if self.is_honest(place) {
                 self.observe_step(place);
             }
         }
@@ -94,7 +94,7 @@ impl World {
             self.end(place, End::Killed);
             return;
         }
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             for record in records() {
                 self.observe(&Observation::Durable(me, record));
             }
@@ -114,7 +114,7 @@ impl World {
 
     /// It knows now that it has forgotten what it said: it begins again, as one that lost its disk.
     fn on_forgotten(&mut self, place: Place, instance: InstanceId) {
-        if self.standings[place] == Standing::Correct {
+        if self.health[place] == Health::Correct {
             self.fail("durability", format!("node {place} has forgotten that it voted in instance {instance}"));
         }
         self.trace.say(self.now, || format!("{place} learns that it has voted in {instance}, and begins again"));
@@ -175,7 +175,7 @@ impl World {
                 self.counts.reports += 1;
                 let me = self.nodes[place].me;
                 self.trace.say(self.now, || format!("{place} accuses {}: {}", misbehaviour.replica, misbehaviour.kind));
-                if self.is_believed(place) {
+                if self.is_honest(place) {
                     self.observe(&Observation::Reported(me, misbehaviour));
                 }
             }
@@ -219,7 +219,7 @@ impl World {
         if self.stops_for_level(place, decision.instance) {
             return;
         }
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             self.counts.on_delivered(decision);
             self.note_ordered(decision);
             self.observe(&Observation::Delivered(me, decision));
@@ -231,7 +231,7 @@ impl World {
         let blocks = match process.application.deliver(decision, self.now) {
             Ok(blocks) => blocks,
             Err(diverged) => {
-                if self.is_believed(place) {
+                if self.is_honest(place) {
                     self.fail("hash chain", format!("node {place} cuts another block {} than it has", diverged.0));
                 }
                 return;
@@ -241,7 +241,7 @@ impl World {
         process.own.extend(hand_over);
         let config = process.application.config().cloned();
         if let Some(config) = config.filter(|config| config.sequence() == self.configurations.len() as u64)
-            && self.is_believed(place)
+            && self.is_honest(place)
         {
             self.counts.configurations += 1;
             self.configurations.push(config);
@@ -257,7 +257,7 @@ impl World {
 
     /// A node has cut a block that it did not have, now or while it recovers.
     pub(crate) fn note_cut(&mut self, place: Place, block: &SharedBlock) {
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             self.observe(&Observation::Cut(self.nodes[place].me, block));
             self.chain.entry(block.header.number).or_insert_with(|| block.clone());
         }
@@ -270,9 +270,9 @@ impl World {
             self.trace.note(self.now, [10, place as u64, block.header.number, tentative.regency.0], || {
                 format!("{place} foretells block {} in r{}", block.header.number, tentative.regency)
             });
-            if self.is_believed(place) {
+            if self.is_honest(place) {
                 self.counts.foretold += 1;
-                self.observe(&Observation::Foretold(me, &block));
+                self.observe(&Observation::SignedTentatively(me, &block));
             }
             self.push_block(place, Finality::Tentative(tentative.regency), &block);
         }
@@ -293,7 +293,7 @@ impl World {
         let Some(process) = &mut self.nodes[place].process else { return };
         process.wake_at = None;
         if process.deadline() <= self.now {
-            self.hear(place, Event::Wake);
+            self.receive(place, Event::Wake);
         } else {
             self.plan_wake(place);
         }

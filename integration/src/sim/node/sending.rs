@@ -8,7 +8,7 @@ use replica_host::replica::actions::{Links, Peers};
 use super::describe;
 use super::lifecycle::TICK;
 use crate::sim::actor::{Actor, BlockPush, Hand, Outgoing};
-use crate::sim::checkers::{Observation, Standing};
+use crate::sim::checkers::{Health, Observation};
 use crate::sim::keys::Key;
 use crate::sim::plan::GROUP;
 use crate::sim::queue::{Frame, Happening, Life, Place};
@@ -47,7 +47,7 @@ impl World {
     fn send_to_peers(&mut self, place: Place, peers: Peers, message: &Message) {
         let me = self.nodes[place].me;
         let peers: Vec<_> = self.plan.view.replicas().filter(|peer| peers.contains(*peer)).collect();
-        if !self.is_believed(place) {
+        if !self.is_honest(place) {
             for peer in peers {
                 self.with_actor(place, |actor, hand| actor.on_send(peer, message.clone(), hand));
             }
@@ -73,7 +73,7 @@ impl World {
 
     pub fn answer(&mut self, place: Place, id: RequestId, digest: Digest, answer: Answer) {
         let me = self.nodes[place].me;
-        if answer == Answer::Held && self.is_believed(place) {
+        if answer == Answer::Held && self.is_honest(place) {
             self.observe(&Observation::Held(me, id, digest));
         }
         if let Some(process) = &mut self.nodes[place].process
@@ -191,7 +191,7 @@ impl World {
     }
 
     pub fn tick(&mut self, place: Place, life: Life) {
-        if self.is_alive(place, life) && self.standings[place] == Standing::Liar {
+        if self.is_alive(place, life) && self.health[place] == Health::Liar {
             self.with_actor(place, |actor, hand| actor.on_tick(hand));
             self.queue.after(self.now, TICK, Happening::Tick(place, life));
         }
@@ -199,7 +199,7 @@ impl World {
 
     /// A block goes to every frontend, from here with the body if it is this node's turn.
     pub fn push(&mut self, place: Place, push: BlockPush) {
-        if self.is_believed(place) {
+        if self.is_honest(place) {
             self.transmit(place, self.nodes.len() + push.frontend, &Frame::Push(push));
         } else {
             self.with_actor(place, |actor, hand| actor.on_push(push, hand));

@@ -8,7 +8,7 @@ use replica_host::journal::JournalOptions;
 
 use crate::sim::Outcome;
 use crate::sim::channel::genesis::Writers;
-use crate::sim::clients::access::Doors;
+use crate::sim::clients::access::FrontendAccess;
 use crate::sim::clocks::Clocks;
 use crate::sim::network::Delays;
 use crate::sim::plan::{Plan, Rhythm};
@@ -52,7 +52,7 @@ pub fn wide_area(view: View, lives: Duration) -> Plan {
         hand_over_every: None,
         frontends: FRONTENDS,
         frontend_window: FRONTEND_WINDOW,
-        doors: Doors::default(),
+        access: FrontendAccess::default(),
         clocks: Clocks::default(),
         may_client_lie: false,
         liar_names: 1,

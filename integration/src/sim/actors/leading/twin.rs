@@ -38,7 +38,7 @@ impl Actor for Twin {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         if self.face(to) == Side::Front || to == hand.me {
             return hand.send(to, message);
         }
@@ -55,7 +55,7 @@ impl Actor for Twin {
     }
 
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         let Message::Vote(signed) = message else { return true };
         // Other liars echo, too: what an honest replica says first is said again, once.
         if self.face(from) == Side::Back && !hand.coalition.contains(from) && self.echoed.insert(signed.vote) {

@@ -37,7 +37,7 @@ impl Actor for Hider {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         match message {
             Message::StopData(signed) => {
                 let hidden = hide(signed.data.regency, hand.me, hand).unwrap_or(signed);
@@ -53,7 +53,7 @@ impl Actor for Hider {
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         true
     }
 }

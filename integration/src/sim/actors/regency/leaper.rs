@@ -39,7 +39,7 @@ impl Actor for Leaper {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         match message {
             Message::StopData(signed) => {
                 let lie = self.leap(signed.data.regency, hand.me, hand).unwrap_or(signed);
@@ -56,7 +56,7 @@ impl Actor for Leaper {
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         true
     }
 }

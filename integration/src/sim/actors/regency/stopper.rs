@@ -26,14 +26,14 @@ impl Actor for Stopper {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         if !(self.begins_nothing && matches!(message, Message::Sync(_))) {
             hand.send(to, message);
         }
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         if let Message::Stop(regency) = message {
             shout(*regency, hand);
         }

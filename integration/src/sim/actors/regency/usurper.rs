@@ -39,7 +39,7 @@ impl Actor for Usurper {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         let is_favourite = to == favourite(hand);
         match message {
             Message::Propose(propose) if !is_favourite && self.was_written_before(&propose) => {
@@ -53,7 +53,7 @@ impl Actor for Usurper {
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         if let Message::Vote(SignedVote { vote, .. }) = message
             && vote.kind == VoteKind::Accept
             && vote.instance > self.tried

@@ -29,7 +29,7 @@ impl Actor for Whisperer {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.memory.hear(&message);
+        self.memory.receive(&message);
         let is_let_in = match &message {
             Message::Vote(signed) => to == favourite(signed.vote.instance, hand),
             Message::Propose(propose) => is_in_bare_quorum(to, propose.instance, hand),
@@ -41,7 +41,7 @@ impl Actor for Whisperer {
     }
 
     fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.memory.hear(message);
+        self.memory.receive(message);
         if let Message::Vote(signed) = message
             && signed.vote.kind == VoteKind::Accept
         {

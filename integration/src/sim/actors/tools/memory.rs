@@ -27,7 +27,7 @@ const BATCHES_MAX: usize = 32;
 
 impl Memory {
     /// Remembers what is worth it.
-    pub(crate) fn hear(&mut self, message: &Message) {
+    pub(crate) fn receive(&mut self, message: &Message) {
         self.regency = super::forge::regency_of(message).unwrap_or_default().max(self.regency);
         match message {
             Message::Vote(signed) => self.hear_vote(signed),
