@@ -44,7 +44,7 @@ use self::effects::{Inputs, Performer};
 use self::inbound::Inbound;
 use self::misbehaviour::MisbehaviourCounts;
 use self::own_requests::OwnRequests;
-use self::own_votes::{Forgetfulness, Memory};
+use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
 use self::recovery::{Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
@@ -125,10 +125,11 @@ pub async fn start<A: Application>(
 ) -> anyhow::Result<ReplicaHandle<A::Control>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
-    let clock = Clock::forgiving(vec![setup.client_pool, setup.member_pool.clone()]);
-    let (budget, forgetfulness) = (DecisionBudget::new(limits.fetch_interval), Forgetfulness::of(&dir));
+    let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
+    let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
     let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, durability, make };
-    let Restored { replica, application, journal, checkpoints, said, asked, votes } = recovery.run().await?;
+    let Restored { replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
+        recovery.run().await?;
 
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
@@ -136,7 +137,7 @@ pub async fn start<A: Application>(
     let (inbox, outside) = mpsc::channel(INBOX_MAX);
     let (own_sender, own) = mpsc::channel(OWN_MAX);
     let (control, controls) = mpsc::channel(CONTROLS_MAX);
-    let (status_sender, status) = watch::channel(task::stand(&replica));
+    let (status_sender, status) = watch::channel(task::status_of(&replica));
     let handle = ReplicaHandle {
         inbox,
         control,
@@ -151,7 +152,7 @@ pub async fn start<A: Application>(
 
     let (checkpoints, damage) = (&handle.checkpoints, Arc::clone(&handle.damage));
     let checkpointing = Checkpointing::new(Arc::clone(checkpoints), truncator, own_sender.clone(), faults.clone());
-    asked.into_iter().for_each(|pending| checkpointing.save(pending));
+    pending_checkpoint.into_iter().for_each(|pending| checkpointing.save(pending));
     let performer = Performer {
         me,
         vote_key: setup.vote_key,
@@ -167,15 +168,15 @@ pub async fn start<A: Application>(
         taken_over: 0,
     };
     // What was sent before the restart is sent again, before anything new.
-    for again in actions::split(said).into_iter().flatten() {
+    for again in actions::split(resends).into_iter().flatten() {
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
     let (orphan_sender, orphans) = mpsc::channel(1);
     let inputs = Inputs { durable, control: controls, orphans };
     tokio::spawn(Stage::Perform.follow(perform(performer, application, inputs, faults.clone())));
 
-    let memory = Memory { votes, retreat: Retreat::new(me, view.clone()), forgetfulness, faults: faults.clone() };
-    let outbox = Outbox { batches, orphans: orphan_sender, memory };
+    let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
+    let outbox = Outbox { batches, orphans: orphan_sender, vote_guard };
     let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 

@@ -14,7 +14,7 @@ use crate::journal::Truncator;
 
 /// Keeps checkpoints and lets go of the journal before them. All of it happens beside the task.
 #[derive(Debug)]
-pub struct Checkpointing<F> {
+pub(crate) struct Checkpointing<F> {
     checkpoints: Arc<CheckpointStore>,
     truncator: Truncator,
     /// Held by whoever saves a checkpoint of our own at the moment.
@@ -42,7 +42,7 @@ impl<F> PendingCheckpoint<F> {
 impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     /// Keeps in this store.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         checkpoints: Arc<CheckpointStore>,
         truncator: Truncator,
         own: mpsc::Sender<Event>,
@@ -53,7 +53,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
 
     /// Can a checkpoint be taken now? While one is being saved the next is skipped: recovery starts from an older one then.
     #[must_use]
-    pub fn is_free(&self) -> bool {
+    pub(crate) fn is_free(&self) -> bool {
         self.saving.try_lock().is_ok()
     }
 
@@ -80,7 +80,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     }
 
     /// Keeps a certificate beside its state.
-    pub fn keep_stable(&self, stable: StableCheckpoint) {
+    pub(crate) fn keep_stable(&self, stable: StableCheckpoint) {
         let (store, faults) = (Arc::clone(&self.checkpoints), self.faults.clone());
         tokio::spawn(async move {
             let instance = stable.instance();
@@ -91,7 +91,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     }
 
     /// Lets go of the journal before a mark.
-    pub fn truncate(&self, mark: InstanceId) {
+    pub(crate) fn truncate(&self, mark: InstanceId) {
         let (truncator, faults) = (self.truncator.clone(), self.faults.clone());
         tokio::spawn(async move {
             if let Some(segments @ 1..) = blocking(move || Ok(truncator.truncate(mark)?), &faults).await {
@@ -105,7 +105,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     ///
     /// # Errors
     /// The state is none, although a quorum signed it; or a ledger holds blocks of another history.
-    pub fn install(
+    pub(crate) fn install(
         &self,
         stable: StableCheckpoint,
         (sessions, snapshot): (Bytes, Bytes),

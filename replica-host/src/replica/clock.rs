@@ -17,35 +17,35 @@ use crate::work_pool::WorkPool;
 /// Nanoseconds since it was started, as far as they count.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    face: Arc<Mutex<Face>>,
+    reading: Arc<Mutex<Reading>>,
     /// Where what clients and members send is checked.
-    checks: Vec<WorkPool>,
+    pools: Vec<WorkPool>,
 }
 
 /// What the clock showed when somebody last looked, and what has held it back until then.
 #[derive(Debug)]
-struct Face {
-    looked: Instant,
-    shown: Duration,
+struct Reading {
+    read_at: Instant,
+    elapsed: Duration,
     /// For how long checks were late.
     late: Duration,
     /// A commit is under way since then.
     commit: Option<Instant>,
 }
 
-impl Face {
-    fn look(&mut self, late: Duration) -> Duration {
+impl Reading {
+    fn advance(&mut self, late: Duration) -> Duration {
         let now = Instant::now();
         // A commit that takes longer than usual stands still from then on.
         let until = self.commit.map_or(now, |begun| now.min(begun + COMMIT_USUAL));
-        let passed = until.saturating_duration_since(self.looked);
+        let passed = until.saturating_duration_since(self.read_at);
         let forgiven = late.saturating_sub(self.late).min(passed) / SLOWER * (SLOWER - 1);
-        self.shown += passed - forgiven;
-        (self.looked, self.late) = (now, late.max(self.late));
-        self.shown
+        self.elapsed += passed - forgiven;
+        (self.read_at, self.late) = (now, late.max(self.late));
+        self.elapsed
     }
 
-    fn stands_still(&self) -> bool {
+    fn is_paused(&self) -> bool {
         self.commit.is_some_and(|begun| begun.elapsed() > COMMIT_USUAL)
     }
 }
@@ -54,54 +54,54 @@ impl Clock {
     /// Starts now.
     #[must_use]
     pub fn start() -> Self {
-        let face = Face { looked: Instant::now(), shown: Duration::ZERO, late: Duration::ZERO, commit: None };
-        Self { face: Arc::new(Mutex::new(face)), checks: Vec::new() }
+        let reading = Reading { read_at: Instant::now(), elapsed: Duration::ZERO, late: Duration::ZERO, commit: None };
+        Self { reading: Arc::new(Mutex::new(reading)), pools: Vec::new() }
     }
 
     /// Starts now, and is slow while the work of any of these pools is late.
     #[must_use]
-    pub fn forgiving(checks: Vec<WorkPool>) -> Self {
-        Self { checks, ..Self::start() }
+    pub(crate) fn slowed_by(pools: Vec<WorkPool>) -> Self {
+        Self { pools, ..Self::start() }
     }
 
     /// What time it is. Never goes back.
     #[must_use]
     pub fn now(&self) -> Time {
-        Time(u64::try_from(self.looked_at().1.as_nanos()).unwrap_or(u64::MAX))
+        Time(u64::try_from(self.read().1.as_nanos()).unwrap_or(u64::MAX))
     }
 
     /// When to look whether it is this time. While the clock stands still, that is now and then.
     #[must_use]
     pub fn instant(&self, time: Time) -> tokio::time::Instant {
-        let (face, shown) = self.looked_at();
-        let wait = Duration::from_nanos(time.0).saturating_sub(shown);
-        let wait = if face.stands_still() { wait.max(STANDSTILL_LOOK) } else { wait };
-        tokio::time::Instant::from_std(face.looked + wait)
+        let (reading, elapsed) = self.read();
+        let wait = Duration::from_nanos(time.0).saturating_sub(elapsed);
+        let wait = if reading.is_paused() { wait.max(PAUSED_POLL_INTERVAL) } else { wait };
+        tokio::time::Instant::from_std(reading.read_at + wait)
     }
 
     /// When it was this time, had the clock gone evenly since.
     #[must_use]
-    pub fn past(&self, time: Time) -> Instant {
-        let (face, shown) = self.looked_at();
-        let ago = shown.saturating_sub(Duration::from_nanos(time.0));
-        face.looked.checked_sub(ago).unwrap_or(face.looked)
+    pub(crate) fn past(&self, time: Time) -> Instant {
+        let (reading, elapsed) = self.read();
+        let ago = elapsed.saturating_sub(Duration::from_nanos(time.0));
+        reading.read_at.checked_sub(ago).unwrap_or(reading.read_at)
     }
 
     /// A commit begins.
     pub(crate) fn commit_begins(&self) {
-        self.looked_at().0.commit = Some(Instant::now());
+        self.read().0.commit = Some(Instant::now());
     }
 
     /// The commit has ended.
     pub(crate) fn commit_ends(&self) {
-        self.looked_at().0.commit = None;
+        self.read().0.commit = None;
     }
 
-    fn looked_at(&self) -> (MutexGuard<'_, Face>, Duration) {
-        let late = self.checks.iter().map(WorkPool::time_in_arrears).sum();
-        let mut face = self.face.lock().unwrap_or_else(PoisonError::into_inner);
-        let shown = face.look(late);
-        (face, shown)
+    fn read(&self) -> (MutexGuard<'_, Reading>, Duration) {
+        let late = self.pools.iter().map(WorkPool::time_in_arrears).sum();
+        let mut reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let elapsed = reading.advance(late);
+        (reading, elapsed)
     }
 }
 
@@ -112,7 +112,7 @@ const COMMIT_USUAL: Duration = Duration::from_millis(50);
 const SLOWER: u32 = 4;
 
 /// How often to look at a clock that stands still.
-const STANDSTILL_LOOK: Duration = Duration::from_millis(20);
+const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -121,14 +121,14 @@ mod tests {
 
     #[test]
     fn the_clock_is_slow_while_checks_are_late_and_never_goes_back_nor_stands_still() {
-        let checks = WorkPool::start("test", 1, 8).unwrap();
-        let clock = Clock::forgiving(vec![checks.clone()]);
+        let pools = WorkPool::start("test", 1, 8).unwrap();
+        let clock = Clock::slowed_by(vec![pools.clone()]);
         let (started, before) = (Instant::now(), clock.now());
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let mut last = before;
         runtime.block_on(async {
             let job = || std::thread::sleep(Duration::from_millis(100));
-            let all = futures::future::join_all((0..4).map(|_| checks.run(job)));
+            let all = futures::future::join_all((0..4).map(|_| pools.run(job)));
             let looking = async {
                 for _ in 0..100 {
                     tokio::task::yield_now().await;
@@ -139,8 +139,8 @@ mod tests {
             };
             futures::join!(all, looking);
         });
-        let (passed, shown) = (started.elapsed(), Duration::from_nanos(clock.now().0 - before.0));
-        assert!(shown < passed * 3 / 4 && shown > passed / SLOWER, "{shown:?} of {passed:?}");
+        let (passed, elapsed) = (started.elapsed(), Duration::from_nanos(clock.now().0 - before.0));
+        assert!(elapsed < passed * 3 / 4 && elapsed > passed / SLOWER, "{elapsed:?} of {passed:?}");
         let due = clock.now().after(Duration::from_secs(1));
         assert!(clock.instant(due) > tokio::time::Instant::now(), "nobody spins until then");
     }
@@ -153,8 +153,8 @@ mod tests {
         let stuck = clock.now();
         std::thread::sleep(COMMIT_USUAL * 4);
         assert!(clock.now() <= stuck.after(COMMIT_USUAL / 2), "it stands still");
-        let look = clock.instant(stuck) - tokio::time::Instant::now();
-        assert!(look > Duration::ZERO, "nobody spins until then");
+        let poll = clock.instant(stuck) - tokio::time::Instant::now();
+        assert!(poll > Duration::ZERO, "nobody spins until then");
         clock.commit_ends();
         let after = clock.now();
         assert!(after >= stuck && after <= stuck.after(COMMIT_USUAL), "and goes on from there");

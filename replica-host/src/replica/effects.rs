@@ -46,14 +46,14 @@ pub(super) struct Inputs<C> {
 }
 
 /// How long after a request of ours it is sent again, if our own replica does not hold it.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<A: Application> Performer<A> {
     /// Runs until the disk thread has ended.
     pub(super) async fn run(&mut self, application: &mut A, inputs: &mut Inputs<A::Control>) -> Result<(), A::Fault> {
-        let mut ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+        let mut retry_at = Instant::now() + RETRY_INTERVAL;
         loop {
-            let timer = self.progress.due().min(ask_again);
+            let timer = self.progress.due().min(retry_at);
             let timer = application.deadline().map_or(timer, |due| due.min(timer));
             tokio::select! {
                 Some(control) = inputs.control.recv() => {
@@ -70,12 +70,12 @@ impl<A: Application> Performer<A> {
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 () = tokio::time::sleep_until(timer) => {
                     application.on_timer().into_iter().for_each(|body| self.request(body));
-                    if ask_again <= Instant::now() {
+                    if retry_at <= Instant::now() {
                         // Our replica offers to the others what it holds.
                         for request in self.own_requests.not_held() {
                             self.loop_back(Event::Request(request));
                         }
-                        ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+                        retry_at = Instant::now() + RETRY_INTERVAL;
                     }
                     if self.progress.is_wanted() {
                         self.request(application.no_op());

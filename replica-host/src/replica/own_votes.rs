@@ -11,25 +11,25 @@ use crate::fault::{Faults, HostFault};
 
 /// What a replica says, looked through on its way to the journal.
 #[derive(Debug)]
-pub struct Memory<F> {
+pub(crate) struct VoteGuard<F> {
     /// What it knows of.
     pub votes: OwnVotes,
     /// How it would leave.
     pub retreat: Retreat,
     /// Where a gap is noted,
-    pub forgetfulness: Forgetfulness,
+    pub lost_votes: LostVotesMarker,
     /// and reported.
     pub faults: Faults<F>,
 }
 
-impl<F: From<HostFault>> Memory<F> {
+impl<F: From<HostFault>> VoteGuard<F> {
     /// Ends the node, so that it comes back like one that lost its disk, unless the group could not bear one more of those. Says whether it ends.
-    pub fn end(&self, instance: InstanceId) -> bool {
+    pub(crate) fn end(&self, instance: InstanceId) -> bool {
         if !self.retreat.is_bearable() {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
-        if let Err(error) = self.forgetfulness.note(instance) {
+        if let Err(error) = self.lost_votes.note(instance) {
             tracing::error!(%error, "it cannot be noted that this replica has forgotten votes: set its journal aside by hand");
         }
         self.faults.report(HostFault::Forgotten(instance).into());
@@ -39,9 +39,9 @@ impl<F: From<HostFault>> Memory<F> {
 
 /// Where is noted that the journal of a group has forgotten something, until the replica has begun again without it.
 #[derive(Clone, Debug)]
-pub struct Forgetfulness(PathBuf);
+pub struct LostVotesMarker(PathBuf);
 
-impl Forgetfulness {
+impl LostVotesMarker {
     /// Below the folder of a group.
     #[must_use]
     pub fn of(dir: &Path) -> Self {
@@ -85,12 +85,12 @@ mod tests {
     #[test]
     fn what_was_forgotten_stays_noted_until_it_is_cleared() {
         let dir = tempfile::tempdir().unwrap();
-        let forgetfulness = Forgetfulness::of(dir.path());
-        assert!(!forgetfulness.is_noted());
-        forgetfulness.clear().unwrap();
-        forgetfulness.note(InstanceId(7)).unwrap();
-        assert!(Forgetfulness::of(dir.path()).is_noted());
-        forgetfulness.clear().unwrap();
-        assert!(!forgetfulness.is_noted());
+        let lost_votes = LostVotesMarker::of(dir.path());
+        assert!(!lost_votes.is_noted());
+        lost_votes.clear().unwrap();
+        lost_votes.note(InstanceId(7)).unwrap();
+        assert!(LostVotesMarker::of(dir.path()).is_noted());
+        lost_votes.clear().unwrap();
+        assert!(!lost_votes.is_noted());
     }
 }

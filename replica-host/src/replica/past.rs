@@ -11,7 +11,7 @@ use crate::journal::{Journal, JournalError, JournalOptions, Replay};
 
 /// Why a journal is of no use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Useless {
+pub(super) enum Unusable {
     /// It holds nothing.
     Empty,
     /// It was damaged, or a part of it is lost.
@@ -45,11 +45,11 @@ pub(super) fn open(
     group: GroupId,
     options: JournalOptions,
     newest: Option<&Found>,
-) -> Result<Result<(Journal, Replay), Useless>, JournalError> {
+) -> Result<Result<(Journal, Replay), Unusable>, JournalError> {
     let after = instance_of(newest);
     let (journal, replay) = match Journal::open(Arc::clone(disk), group, options, after) {
         Ok(opened) => opened,
-        Err(error) if error.is_damage() => return Ok(Err(Useless::Damaged(error.to_string()))),
+        Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
         Err(error) => return Err(error),
     };
     let summary = replay.summary();
@@ -58,11 +58,11 @@ pub(super) fn open(
         tracing::warn!(segment, offset, bytes, "the journal ended in a torn write, which was cut off");
     }
     if summary.records == 0 {
-        return Ok(Err(Useless::Empty));
+        return Ok(Err(Unusable::Empty));
     }
     // The mark was durable before the checkpoint was taken.
     if newest.is_some_and(|found| found.origin == Origin::Ours) && !journal.reader().has_mark(after) {
-        return Ok(Err(Useless::Damaged(format!(
+        return Ok(Err(Unusable::Damaged(format!(
             "the journal does not hold the mark of the checkpoint after instance {after}: its end was lost"
         ))));
     }
@@ -107,7 +107,7 @@ mod tests {
         newest()
     }
 
-    fn use_of(disk: &MemDisk, newest: Option<&Found>) -> Result<usize, Useless> {
+    fn use_of(disk: &MemDisk, newest: Option<&Found>) -> Result<usize, Unusable> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         open(&disk, GROUP, JournalOptions::default(), newest).unwrap().map(|(_, replay)| replay.count())
     }
@@ -118,15 +118,15 @@ mod tests {
         assert_eq!(use_of(&disk, None), Ok(3));
         assert_eq!(use_of(&disk, Some(&found(10, true))), Ok(3));
         let later = use_of(&disk, Some(&found(20, true))).unwrap_err();
-        assert!(matches!(later, Useless::Damaged(why) if why.contains("after instance 20")));
+        assert!(matches!(later, Unusable::Damaged(why) if why.contains("after instance 20")));
         assert_eq!(use_of(&disk, Some(&found(20, false))), Ok(3), "a state that was taken over has no mark");
     }
 
     #[test]
     fn a_journal_that_holds_nothing_is_like_none() {
         let disk = MemDisk::default();
-        assert_eq!(use_of(&disk, None), Err(Useless::Empty));
-        assert_eq!(use_of(&disk, Some(&found(10, true))), Err(Useless::Empty), "begun at the first opening");
+        assert_eq!(use_of(&disk, None), Err(Unusable::Empty));
+        assert_eq!(use_of(&disk, Some(&found(10, true))), Err(Unusable::Empty), "begun at the first opening");
     }
 
     #[test]
@@ -135,10 +135,10 @@ mod tests {
         let mut bytes = disk.content("journal-000000.log").unwrap();
         bytes[90] ^= 1;
         disk.plant("journal-000000.log", &bytes);
-        let Err(Useless::Damaged(what)) = use_of(&disk, None) else { panic!("it was used") };
+        let Err(Unusable::Damaged(what)) = use_of(&disk, None) else { panic!("it was used") };
         assert!(what.starts_with("journal-000000.log is damaged at byte 60: "), "{what}");
         set_aside(&disk, GROUP).unwrap();
-        assert_eq!(use_of(&disk, None), Err(Useless::Empty));
+        assert_eq!(use_of(&disk, None), Err(Unusable::Empty));
         let held = |name: &str| disk.content(name).is_some();
         assert!(held("damaged-000001-journal-000000.log") && held("journal-000001.log"));
     }

@@ -12,8 +12,8 @@ use crate::replica::task::ReplicaStatus;
 
 /// When to ask for a decision for its own sake.
 #[derive(Debug)]
-pub struct Progress {
-    standing: watch::Receiver<ReplicaStatus>,
+pub(crate) struct Progress {
+    status: watch::Receiver<ReplicaStatus>,
     /// How far the replica was when it last asked.
     asked_at: Option<InstanceId>,
     due: Instant,
@@ -22,37 +22,37 @@ pub struct Progress {
 impl Progress {
     /// Looks at this replica.
     #[must_use]
-    pub fn new(standing: watch::Receiver<ReplicaStatus>) -> Self {
-        Self { standing, asked_at: None, due: Instant::now() + LOOKED_AFTER }
+    pub(crate) fn new(status: watch::Receiver<ReplicaStatus>) -> Self {
+        Self { status, asked_at: None, due: Instant::now() + POLL_INTERVAL }
     }
 
     pub(super) fn status(&self) -> ReplicaStatus {
-        *self.standing.borrow()
+        *self.status.borrow()
     }
 
     /// When to look.
     #[must_use]
-    pub const fn due(&self) -> Instant {
+    pub(crate) const fn due(&self) -> Instant {
         self.due
     }
 
     /// Is a decision wanted now that nobody has asked for yet? A group that begins has nothing to catch up with.
-    pub fn is_wanted(&mut self) -> bool {
+    pub(crate) fn is_wanted(&mut self) -> bool {
         let now = Instant::now();
         if now < self.due {
             return false;
         }
-        let ReplicaStatus { is_silent, delivered, .. } = *self.standing.borrow();
+        let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
         let is_waiting = is_silent && delivered.0 > 0;
-        self.due = now + if is_waiting { ASKED_AFTER } else { LOOKED_AFTER };
+        self.due = now + if is_waiting { NO_OP_INTERVAL } else { POLL_INTERVAL };
         is_waiting && self.asked_at.replace(delivered) != Some(delivered)
     }
 }
 
 /// How long a group may be quiet before it is made to go on.
-const ASKED_AFTER: Duration = Duration::from_millis(20);
+const NO_OP_INTERVAL: Duration = Duration::from_millis(20);
 
-const LOOKED_AFTER: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -60,11 +60,11 @@ mod tests {
 
     #[tokio::test]
     async fn each_decision_is_asked_for_once_and_only_by_a_replica_that_waits_in_a_group_that_has_begun() {
-        let (sender, standing) = watch::channel(ReplicaStatus::default());
-        let mut progress = Progress::new(standing);
+        let (sender, status) = watch::channel(ReplicaStatus::default());
+        let mut progress = Progress::new(status);
         let mut look = |is_silent, delivered| {
-            sender.send_modify(|standing| {
-                (standing.is_silent, standing.delivered) = (is_silent, InstanceId(delivered));
+            sender.send_modify(|status| {
+                (status.is_silent, status.delivered) = (is_silent, InstanceId(delivered));
             });
             progress.due = Instant::now();
             progress.is_wanted()
@@ -72,7 +72,7 @@ mod tests {
         assert!(!look(true, 0), "the group begins");
         assert!(!look(false, 7));
         assert_eq!([look(true, 7), look(true, 7), look(true, 8)], [true, false, true]);
-        progress.due = Instant::now() + LOOKED_AFTER;
+        progress.due = Instant::now() + POLL_INTERVAL;
         assert!(!progress.is_wanted(), "not due");
     }
 }

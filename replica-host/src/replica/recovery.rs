@@ -16,12 +16,12 @@ use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Limits, Recovered, Replica, ReplicaId, View};
 
 use super::checkpointing::PendingCheckpoint;
-use super::past::{self, Useless, instance_of};
+use super::past::{self, Unusable, instance_of};
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
 use crate::journal::{self, Durability, Journal, JournalOptions, Replay};
-use crate::replica::own_votes::Forgetfulness;
+use crate::replica::own_votes::LostVotesMarker;
 
 /// Who recovers, and from where.
 pub(super) struct Recovery<M> {
@@ -43,9 +43,9 @@ pub(super) struct Restored<A: Application> {
     pub(super) journal: Journal,
     pub(super) checkpoints: CheckpointStore,
     /// What the replica says before anything new.
-    pub(super) said: Vec<Action>,
+    pub(super) resends: Vec<Action>,
     /// The newest checkpoint that was passed on the way and is not durable.
-    pub(super) asked: Option<PendingCheckpoint<A::Fault>>,
+    pub(super) pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
     /// What the replica knows to have voted.
     pub(super) votes: OwnVotes,
 }
@@ -54,7 +54,7 @@ pub(super) struct Restored<A: Application> {
 struct Replayed<A: Application> {
     recovered: Recovered,
     application: A,
-    asked: Option<PendingCheckpoint<A::Fault>>,
+    pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
     votes: OwnVotes,
 }
 
@@ -73,33 +73,42 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         }
         let newest = opened.newest;
         let disk = disk(&self.journal_dir)?;
-        let forgetfulness = Forgetfulness::of(&self.dir);
-        if forgetfulness.is_noted() {
-            let useless = Useless::Damaged("the journal does not hold all votes of this replica".to_owned());
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &useless)?;
-            forgetfulness.clear()?;
+        let lost_votes = LostVotesMarker::of(&self.dir);
+        if lost_votes.is_noted() {
+            let unusable = Unusable::Damaged("the journal does not hold all votes of this replica".to_owned());
+            let restored = self.begin_silent(&disk, (checkpoints, newest), &unusable)?;
+            lost_votes.clear()?;
             return Ok(restored);
         }
-        let useless = match past::open(&disk, group, self.journal_options(), newest.as_ref())? {
-            Err(useless) => useless,
+        let unusable = match past::open(&disk, group, self.journal_options(), newest.as_ref())? {
+            Err(unusable) => unusable,
             Ok((journal, replay)) => match self.replay(newest.as_ref(), replay).await? {
-                Ok(Replayed { recovered, application, asked, mut votes }) => {
-                    let mut said = Vec::new();
-                    let replica = recovered.finish(&mut said);
-                    votes.note_all(&said);
+                Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
+                    let mut resends = Vec::new();
+                    let replica = recovered.finish(&mut resends);
+                    votes.note_all(&resends);
                     // Its mark may have been lost, which is then being written again.
-                    let asked = asked.filter(|asked| journal.reader().has_mark(asked.checkpoint.instance));
+                    let pending_checkpoint =
+                        pending_checkpoint.filter(|pending| journal.reader().has_mark(pending.checkpoint.instance));
                     tracing::info!(%group, checkpoint = %instance_of(newest.as_ref()), delivered = %replica.delivered(),
                         regency = %replica.regency(), pending = replica.pending().0, "recovered the ordering group");
-                    return Ok(Restored { replica, application, journal, checkpoints, said, asked, votes });
+                    return Ok(Restored {
+                        replica,
+                        application,
+                        journal,
+                        checkpoints,
+                        resends,
+                        pending_checkpoint,
+                        votes,
+                    });
                 }
-                Err(useless) => {
+                Err(unusable) => {
                     drop(journal);
-                    useless
+                    unusable
                 }
             },
         };
-        self.begin_silent(&disk, (checkpoints, newest), &useless)
+        self.begin_silent(&disk, (checkpoints, newest), &unusable)
     }
 
     /// Begins with what others have to tell.
@@ -107,18 +116,18 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         &self,
         disk: &Arc<dyn Disk>,
         (checkpoints, newest): (CheckpointStore, Option<Found>),
-        useless: &Useless,
+        unusable: &Unusable,
     ) -> anyhow::Result<Restored<A>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
-        match useless {
-            Useless::Damaged(what) => {
+        match unusable {
+            Unusable::Damaged(what) => {
                 let prefix = journal::set_aside(&**disk, group)?;
                 tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
                     "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
             }
-            Useless::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
+            Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
                 checkpoint = %at, "there is a checkpoint but no journal: it was lost, and this replica stays silent until the others have repaired it"),
-            Useless::Empty => tracing::info!(%group,
+            Unusable::Empty => tracing::info!(%group,
                 "nothing is stored here: this replica is new, or its disk was lost; it asks the others"),
         }
         if let Some(found) = &newest {
@@ -126,31 +135,32 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         }
         let (journal, _) = Journal::open(Arc::clone(disk), group, self.journal_options(), at)?;
         let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref())?;
-        let mut said = Vec::new();
-        let replica = recovered.finish_silent(nonce()?, &mut said);
-        votes.note_all(&said);
-        Ok(Restored { replica, application, journal, checkpoints, said, asked: None, votes })
+        let mut resends = Vec::new();
+        let replica = recovered.finish_silent(nonce()?, &mut resends);
+        votes.note_all(&resends);
+        Ok(Restored { replica, application, journal, checkpoints, resends, pending_checkpoint: None, votes })
     }
 
-    async fn replay(&self, newest: Option<&Found>, replay: Replay) -> anyhow::Result<Result<Replayed<A>, Useless>> {
+    async fn replay(&self, newest: Option<&Found>, replay: Replay) -> anyhow::Result<Result<Replayed<A>, Unusable>> {
         let mut replayed = self.restore(newest)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
                 Ok(record) => record,
-                Err(error) if error.is_damage() => return Ok(Err(Useless::Damaged(error.to_string()))),
+                Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
                 Err(error) => return Err(error.into()),
             };
             // What the journal itself says of the past is all there is to know of it.
             replayed.votes.note(&record);
             if let Err(error) = replayed.recovered.replay(record, &mut actions) {
-                return Ok(Err(Useless::Damaged(error.to_string())));
+                return Ok(Err(Unusable::Damaged(error.to_string())));
             }
             for action in actions.drain(..) {
                 match action {
                     Action::Deliver(decision) => replayed.application.deliver(decision).await?,
                     Action::TakeCheckpoint { instance, sessions } => {
-                        replayed.asked = Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
+                        replayed.pending_checkpoint =
+                            Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
                     }
                     _ => {}
                 }
@@ -164,7 +174,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
         let application = (self.make)(newest.map(|found| found.checkpoint.application.clone()))?;
-        Ok(Replayed { recovered, application, asked: None, votes: OwnVotes::new(self.me) })
+        Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }
 
     fn journal_options(&self) -> JournalOptions {

@@ -16,7 +16,7 @@ use crate::replica::decision_budget::DecisionBudget;
 
 /// Reads for other replicas.
 #[derive(Debug)]
-pub struct Serving {
+pub(crate) struct Serving {
     mesh: MeshHandle,
     decisions: JournalReader,
     checkpoints: Arc<CheckpointStore>,
@@ -58,7 +58,7 @@ impl DamageSeen {
 impl Serving {
     /// Reads out of these.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         mesh: MeshHandle,
         decisions: JournalReader,
         checkpoints: Arc<CheckpointStore>,
@@ -71,7 +71,7 @@ impl Serving {
     }
 
     /// Sends decisions from `from` on, as many as one message takes and as the other may still be given: it asks again.
-    pub fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
+    pub(crate) fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
         let allowance = Arc::clone(self.allowances.entry(to).or_default());
         let now = self.clock.now();
         let Some(reservation) = self.budget.reserve(&mut lock(&allowance), now) else { return };
@@ -86,7 +86,7 @@ impl Serving {
     }
 
     /// Sends one chunk of a checkpoint, if that is still kept.
-    pub fn send_chunk(&mut self, to: ReplicaId, instance: InstanceId, index: u32) {
+    pub(crate) fn send_chunk(&mut self, to: ReplicaId, instance: InstanceId, index: u32) {
         let (checkpoints, mesh, damage) = (Arc::clone(&self.checkpoints), self.mesh.clone(), Arc::clone(&self.damage));
         self.read(to, move || match checkpoints.read_chunk(instance, index) {
             Ok(Some(chunk)) => mesh.send(to, &Message::Chunk(instance, index, chunk).encode()),

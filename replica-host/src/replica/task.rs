@@ -13,7 +13,7 @@ use crate::fault::HostFault;
 use crate::replica::actions::{name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
-use crate::replica::own_votes::Memory;
+use crate::replica::own_votes::VoteGuard;
 
 /// Where a replica stands, for status displays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,7 +88,7 @@ pub struct RegencyChange {
 
 /// The two ways events come in.
 #[derive(Debug)]
-pub struct Inbox {
+pub(crate) struct Inbox {
     /// From sockets, after the verify pool. Bounded: who sends waits.
     pub outside: mpsc::Receiver<Event>,
     /// What the replica says to itself, and what its shell tells it. Bounded by the protocol (votes, STOPDATA and checkpoints of its
@@ -98,28 +98,28 @@ pub struct Inbox {
 
 /// Where a replica's wishes go.
 #[derive(Debug)]
-pub struct Outbox<F> {
+pub(crate) struct Outbox<F> {
     /// What is to be done, to the disk thread.
     pub batches: mpsc::Sender<Batch<Vec<Action>>>,
     /// What forgotten clients were promised, to whoever asks for it in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
     /// What looks through it before.
-    pub memory: Memory<F>,
+    pub vote_guard: VoteGuard<F>,
 }
 
 /// Most events handled before what they ask for is handed on.
 const EVENTS_PER_BATCH_MAX: usize = 256;
 
 /// Runs a replica until nobody can send it events any more or the disk thread has stopped.
-pub async fn run<F: From<HostFault>>(
+pub(crate) async fn run<F: From<HostFault>>(
     mut replica: Replica,
     clock: Clock,
     mut inbox: Inbox,
     mut outbox: Outbox<F>,
-    standing: watch::Sender<ReplicaStatus>,
+    status: watch::Sender<ReplicaStatus>,
 ) {
     let mut actions = Vec::new();
-    let mut begun = Begun::now(&replica);
+    let mut tracker = StatusTracker::now(&replica);
     // With a gap in its memory, which the group would rather have than one more silent member.
     let mut goes_on_anyway = false;
     loop {
@@ -139,25 +139,26 @@ pub async fn run<F: From<HostFault>>(
             },
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
-        outbox.memory.retreat.hear(&event);
+        outbox.vote_guard.retreat.hear(&event);
         replica.handle(clock.now(), event, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
-            outbox.memory.retreat.hear(&event);
+            outbox.vote_guard.retreat.hear(&event);
             replica.handle(clock.now(), event, &mut actions);
         }
         // Whoever keeps the inbox full must not keep the replica from judging its leader.
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
-        outbox.memory.retreat.overhear(&actions);
-        if let Some(instance) = outbox.memory.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
-            let farewell = Batch { records: Vec::new(), then: outbox.memory.retreat.farewell().into_iter().collect() };
+        outbox.vote_guard.retreat.overhear(&actions);
+        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
+            let farewell =
+                Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
             if outbox.batches.send(farewell).await.is_err() {
                 return;
             }
-            let missed = fall_silent(&mut inbox, &mut outbox.memory).await;
-            if outbox.memory.end(instance) {
+            let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
+            if outbox.vote_guard.end(instance) {
                 return;
             }
             goes_on_anyway = true;
@@ -169,15 +170,15 @@ pub async fn run<F: From<HostFault>>(
                 return;
             }
         }
-        begun.follow(&replica);
-        standing.send_if_modified(|known| {
+        tracker.follow(&replica);
+        status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {
-                changed: begun.changed,
-                changes: begun.changes,
-                progressed: begun.progressed,
+                changed: tracker.changed,
+                changes: tracker.changes,
+                progressed: tracker.progressed,
                 pending_since,
-                ..stand(&replica)
+                ..status_of(&replica)
             };
             std::mem::replace(known, current) != current
         });
@@ -185,10 +186,10 @@ pub async fn run<F: From<HostFault>>(
 }
 
 /// Says nothing for a while, and hears who else is silent. What others send again when they are asked is let go of; the rest is given back.
-async fn fall_silent<F>(inbox: &mut Inbox, memory: &mut Memory<F>) -> Vec<Event> {
-    let (until, mut missed) = (tokio::time::Instant::now() + memory.retreat.pause(), Vec::new());
+async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
+    let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
-        memory.retreat.hear(&event);
+        vote_guard.retreat.hear(&event);
         if !matches!(event, Event::Request(_) | Event::Message(_)) {
             missed.push(event);
         }
@@ -197,7 +198,7 @@ async fn fall_silent<F>(inbox: &mut Inbox, memory: &mut Memory<F>) -> Vec<Event>
 }
 
 /// The regency that began last, for log lines.
-struct Begun {
+struct StatusTracker {
     regency: Regency,
     leader: ReplicaId,
     is_synced: bool,
@@ -208,7 +209,7 @@ struct Begun {
     progressed: Option<Instant>,
 }
 
-impl Begun {
+impl StatusTracker {
     fn now(replica: &Replica) -> Self {
         Self {
             regency: replica.regency(),
@@ -252,7 +253,7 @@ impl Begun {
 
 /// Where this replica stands.
 #[must_use]
-pub fn stand(replica: &Replica) -> ReplicaStatus {
+pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();
     ReplicaStatus {
         regency: replica.regency(),
@@ -278,7 +279,7 @@ mod tests {
     use mod_smart::own_votes::{OwnVotes, Retreat};
 
     use super::*;
-    use crate::replica::own_votes::Forgetfulness;
+    use crate::replica::own_votes::LostVotesMarker;
 
     #[tokio::test]
     async fn timers_run_though_the_inbox_is_never_empty() {
@@ -289,22 +290,22 @@ mod tests {
             events.send(Event::Connected(ReplicaId(2))).await.unwrap();
         }
         drop(events);
-        let ((batches, mut done), (standing, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
-        let memory = Memory {
+        let ((batches, mut done), (status, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
+        let vote_guard = VoteGuard {
             votes: OwnVotes::new(ReplicaId(1)),
             retreat: Retreat::new(ReplicaId(1), view.clone()),
-            forgetfulness: Forgetfulness::of(std::path::Path::new("nowhere")),
+            lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
             faults: crate::Faults::<HostFault>::channel().0,
         };
-        let outbox = Outbox { batches, orphans: mpsc::channel(1).0, memory };
-        run(replica, Clock::start(), Inbox { outside, own }, outbox, standing).await;
+        let outbox = Outbox { batches, orphans: mpsc::channel(1).0, vote_guard };
+        run(replica, Clock::start(), Inbox { outside, own }, outbox, status).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);
         }
-        let is_standing =
+        let is_status =
             |action: &Action| matches!(action, Action::Send(Recipients::Others, mod_smart::Message::Status(_)));
-        assert_eq!(actions.iter().filter(|action| is_standing(action)).count(), 1, "it is due once, at the beginning");
+        assert_eq!(actions.iter().filter(|action| is_status(action)).count(), 1, "it is due once, at the beginning");
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub struct VoteDelays {
 
 impl VoteArrivals {
     /// A vote of this member has arrived and was found to be its own.
-    pub fn note(&self, voter: ReplicaId, vote: &Vote) {
+    pub(crate) fn note(&self, voter: ReplicaId, vote: &Vote) {
         self.note_at(voter, vote, Instant::now());
     }
 
