@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! mesh -> inbound pool -> replica task -> disk thread -> effects task -> application
-//!         clients --------^  ^------------ what it says to itself ---|
+//!         clients --------^  ^------------ its own events -----------|
 //! ```
 //! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
 //! getting its own votes.
@@ -222,9 +222,9 @@ const CONTROLS_MAX: usize = 16;
 /// Events that may wait for the replica.
 const INBOX_MAX: usize = 1024;
 
-/// What a replica may be waiting to hear from itself: for each open instance two votes in a regency, for each regency one
-/// STOPDATA, for each interval one checkpoint with its vote, and the requests of its own that its timers make, one for each
-/// channel. After a restart it hears its votes of all open instances again.
+/// Events that a replica may have queued for itself: two votes per open instance in a regency, one STOPDATA per
+/// regency, one checkpoint with its vote per interval, and the requests from the application's timers. After a restart
+/// it gets its votes of all open instances again.
 const OWN_MAX: usize = 4096;
 
 /// Batches that may wait on either side of the disk.

@@ -60,8 +60,9 @@ impl Peers {
     }
 }
 
-/// What comes before the first barrier waits for nothing; then all records of the run, and after them all the rest in
-/// order. That is stricter than the barriers ask for, and one sync covers the run.
+/// Splits actions at the persist barrier. The first batch holds the actions before the first record, which wait for no
+/// record of this step. The second holds all records and then the remaining actions in order. That is stricter than the
+/// barriers require, and one sync covers the step.
 #[must_use]
 pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     let is_record = |action: &Action| matches!(action, Action::Persist(_));
@@ -79,8 +80,9 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
-/// Lets every client whose session has ended know the lowest that is open to it, before it hears of that. A clock does not tell: a
-/// client may have been forgotten, and others may have begun with greater numbers.
+/// Prepends an answer that names the lowest open session number for each client that is told that its session has
+/// ended. The client cannot derive the number from its clock: it may have been evicted, and other clients may have
+/// started with greater numbers.
 pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {
     let ended: BTreeMap<Client, _> = (actions.iter())
         .filter_map(|action| match action {
@@ -149,15 +151,15 @@ mod tests {
     }
 
     #[test]
-    fn whose_session_has_ended_is_told_which_are_open_before_that() {
+    fn a_client_is_told_the_lowest_open_session_before_its_own_is_reported_stale() {
         let answer = |client: u16, session: u64, sequence: u64, answer| {
             let (client, session) = (Client::Replica(ReplicaId(client)), SessionId(session));
             let id = RequestId { client, session, sequence: mod_smart::Sequence(sequence) };
             Action::Answer(id, Digest([0; 32]), answer)
         };
-        let said = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
-        let mut actions = said.clone();
+        let answers = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
+        let mut actions = answers.clone();
         name_open_sessions(|_| SessionId(90), &mut actions);
-        assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], said].concat());
+        assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], answers].concat());
     }
 }

@@ -1,4 +1,4 @@
-//! Keeping what recovery starts from: checkpoints of our own, certificates, and states taken over from others.
+//! Stores what recovery starts from: own checkpoints, their certificates, transferred states.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::checkpoint::{Checkpoint, CheckpointStore};
 use crate::fault::{Faults, HostFault};
 use crate::journal::Truncator;
 
-/// Keeps checkpoints and lets go of the journal before them. All of it happens beside the task.
+/// Stores checkpoints and truncates the journal before them, in background tasks.
 #[derive(Debug)]
 pub(crate) struct Checkpointing<F> {
     checkpoints: Arc<CheckpointStore>,
     truncator: Truncator,
-    /// Held by whoever saves a checkpoint of our own at the moment.
+    /// Held while an own checkpoint is being saved.
     saving: Arc<tokio::sync::Mutex<()>>,
-    /// Where the replica hears what was done.
+    /// Tells the replica when a state is durable.
     own: mpsc::Sender<Event>,
     faults: Faults<F>,
 }
@@ -40,7 +40,6 @@ impl<F> PendingCheckpoint<F> {
 }
 
 impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
-    /// Keeps in this store.
     #[must_use]
     pub(crate) fn new(
         checkpoints: Arc<CheckpointStore>,
@@ -51,7 +50,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         Self { checkpoints, truncator, saving: Arc::default(), own, faults }
     }
 
-    /// Can a checkpoint be taken now? While one is being saved the next is skipped: recovery starts from an older one then.
+    /// Whether a checkpoint can be taken now. While one is being saved the next is skipped, so recovery starts from an
+    /// older one.
     #[must_use]
     pub(crate) fn is_free(&self) -> bool {
         self.saving.try_lock().is_ok()
@@ -79,7 +79,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Keeps a certificate beside its state.
+    /// Stores a certificate beside its state.
     pub(crate) fn keep_stable(&self, stable: StableCheckpoint) {
         let (store, faults) = (Arc::clone(&self.checkpoints), self.faults.clone());
         tokio::spawn(async move {
@@ -90,7 +90,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Lets go of the journal before a mark.
+    /// Removes the journal before a mark.
     pub(crate) fn truncate(&self, mark: InstanceId) {
         let (truncator, faults) = (self.truncator.clone(), self.faults.clone());
         tokio::spawn(async move {
@@ -100,11 +100,12 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Lets the application continue from a state of others, in this place in the order: nothing is delivered until the
-    /// replica hears that it is durable. What a loss of power leaves behind is told in [`crate::checkpoint`].
+    /// Restores the application from a transferred state, at this point of the order. The replica delivers nothing
+    /// until it learns that the state is durable. [`crate::checkpoint`] describes what a power loss leaves behind.
     ///
     /// # Errors
-    /// The state is none, although a quorum signed it; or a ledger holds blocks of another history.
+    /// The application cannot continue from the state, although a quorum signed it: the state is invalid, or the
+    /// application's own storage holds another history.
     pub(crate) fn install(
         &self,
         stable: StableCheckpoint,
@@ -125,7 +126,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     }
 }
 
-/// Runs what blocks, and reports what goes wrong.
+/// Runs `work` on a blocking thread and reports its failure.
 async fn blocking<T: Send + 'static, F: From<HostFault>>(
     work: impl FnOnce() -> Result<T, HostFault> + Send + 'static,
     faults: &Faults<F>,

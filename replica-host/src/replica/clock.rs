@@ -1,11 +1,10 @@
-//! The clock of a replica. It stands still while the replica's own disk does, and is slow while its processors are late.
+//! A replica's clock, which discounts local delays so that they do not count against the leader.
 //!
-//! Nothing that matters can leave a replica while its disk keeps a commit, so no timer of it is of use then; and a replica
-//! that waits for its own disk must not hold that against the leader. Whoever's disk is well goes on to count, so a leader
-//! whose disk is stuck is accused all the same.
+//! The clock pauses during a slow disk commit. Nothing that matters can leave the replica then, so its timers are of no
+//! use. Replicas with healthy disks keep counting, so a leader whose disk is stuck still times out.
 //!
-//! A replica that has more to check than its processors can do learns late of what its leader proposes, and is late with its votes. That is not
-//! the leader's doing either. But others can bring it about, so the clock only slows down then: no liar stops it.
+//! A replica whose verification pools are overloaded gets proposals late and votes late. That is not the leader's fault
+//! either. But others can cause the overload, so the clock only slows down: a malicious node cannot stop it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,29 +13,29 @@ use mod_smart::Time;
 
 use crate::work_pool::WorkPool;
 
-/// Nanoseconds since it was started, as far as they count.
+/// Nanoseconds since the start, without the discounted delays.
 #[derive(Clone, Debug)]
 pub struct Clock {
     reading: Arc<Mutex<Reading>>,
-    /// Where what clients and members send is checked.
+    /// The pools that verify the messages of clients and members.
     pools: Vec<WorkPool>,
 }
 
-/// What the clock showed when somebody last looked, and what has held it back until then.
+/// The state of the clock at its last reading.
 #[derive(Debug)]
 struct Reading {
     read_at: Instant,
     elapsed: Duration,
-    /// For how long checks were late.
+    /// How long the pools have been overloaded in total.
     late: Duration,
-    /// A commit is under way since then.
+    /// The start of the running commit.
     commit: Option<Instant>,
 }
 
 impl Reading {
     fn advance(&mut self, late: Duration) -> Duration {
         let now = Instant::now();
-        // A commit that takes longer than usual stands still from then on.
+        // The clock pauses once a commit has taken longer than usual.
         let until = self.commit.map_or(now, |begun| now.min(begun + COMMIT_USUAL));
         let passed = until.saturating_duration_since(self.read_at);
         let forgiven = late.saturating_sub(self.late).min(passed) / SLOWER * (SLOWER - 1);
@@ -51,26 +50,26 @@ impl Reading {
 }
 
 impl Clock {
-    /// Starts now.
+    /// Starts at zero, without pools that slow it.
     #[must_use]
     pub fn start() -> Self {
         let reading = Reading { read_at: Instant::now(), elapsed: Duration::ZERO, late: Duration::ZERO, commit: None };
         Self { reading: Arc::new(Mutex::new(reading)), pools: Vec::new() }
     }
 
-    /// Starts now, and is slow while the work of any of these pools is late.
+    /// Starts at zero, and runs slowly while any of these pools is overloaded.
     #[must_use]
     pub(crate) fn slowed_by(pools: Vec<WorkPool>) -> Self {
         Self { pools, ..Self::start() }
     }
 
-    /// What time it is. Never goes back.
+    /// The current time, which is monotonic.
     #[must_use]
     pub fn now(&self) -> Time {
         Time(u64::try_from(self.read().1.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// When to look whether it is this time. While the clock stands still, that is now and then.
+    /// When to check whether `time` has been reached. A paused clock is polled.
     #[must_use]
     pub fn instant(&self, time: Time) -> tokio::time::Instant {
         let (reading, elapsed) = self.read();
@@ -79,7 +78,7 @@ impl Clock {
         tokio::time::Instant::from_std(reading.read_at + wait)
     }
 
-    /// When it was this time, had the clock gone evenly since.
+    /// The instant of a past `time`, assuming that the clock has run at full speed since.
     #[must_use]
     pub(crate) fn past(&self, time: Time) -> Instant {
         let (reading, elapsed) = self.read();
@@ -87,12 +86,10 @@ impl Clock {
         reading.read_at.checked_sub(ago).unwrap_or(reading.read_at)
     }
 
-    /// A commit begins.
     pub(crate) fn commit_begins(&self) {
         self.read().0.commit = Some(Instant::now());
     }
 
-    /// The commit has ended.
     pub(crate) fn commit_ends(&self) {
         self.read().0.commit = None;
     }
@@ -105,13 +102,13 @@ impl Clock {
     }
 }
 
-/// A commit may take so long before the clock stands still.
+/// The clock pauses when a commit takes longer than this.
 const COMMIT_USUAL: Duration = Duration::from_millis(50);
 
-/// So many times slower is the clock while checks are late. As many times longer a dead leader can be kept by those who send more than a node can check.
+/// The factor by which overload slows the clock. An attacker that overloads a node can prolong the time until a dead
+/// leader is replaced by the same factor.
 const SLOWER: u32 = 4;
 
-/// How often to look at a clock that stands still.
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! The thread that makes records durable, and lets nothing past that must come after them.
+//! The thread that makes records durable before it releases the actions that depend on them.
 //!
-//! Batches come in over a bounded queue, each with what is to happen once its records are durable. The thread takes all
-//! that wait, makes them durable with one sync, and passes what follows on in order. While it syncs, the next batches
-//! gather: the slower the disk, the larger the commits. Bodies of requests alone wait a little for company, because a vote
-//! that needs them is made durable together with them: at a thousand small requests a second that saves most of the syncs.
+//! Batches arrive over a bounded queue. The thread takes all that are waiting, makes them durable with one sync (group
+//! commit), and releases them in order. More batches queue up during the sync, so a slower disk has larger commits. A
+//! commit of request bodies alone is delayed briefly, so that it can share a sync with the vote that needs them: at a
+//! thousand small requests a second that saves most syncs.
 //!
-//! A failed write ends the thread. The batches of that commit and all later ones are never passed on; the reason is
-//! given to whoever waits for [`DiskThread::stopped`].
+//! A failed write ends the thread. The batches of that commit and all later ones are never released;
+//! [`DiskThread::stopped`] returns the reason.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,24 +22,23 @@ use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
 use crate::stages::Stage;
 
-/// Records, and what must not happen before they are durable.
+/// Records, with the actions that must wait until they are durable.
 #[derive(Clone, Debug)]
 pub struct Batch<T> {
-    /// In the order of the journal. May be empty: then this only keeps its place among the others.
+    /// In journal order. A batch without records only keeps its position among the others.
     pub records: Vec<Record>,
-    /// Passed on once the records, and all before them, are durable.
+    /// Released once these records and all earlier ones are durable.
     pub then: T,
 }
 
-/// A running disk thread. It ends when every sender of batches is dropped, or the disk fails, or nobody takes what it
-/// passes on.
+/// A running disk thread. It ends when all senders of batches are dropped, the disk fails, or its output is closed.
 #[derive(Debug)]
 pub struct DiskThread {
     metrics: Arc<DiskMetrics>,
     stopped: oneshot::Receiver<Result<(), DiskFault>>,
 }
 
-/// Why the disk thread passes nothing on any more. The node must stop.
+/// Why the disk thread has failed. The replica must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskFault {
     /// The journal could not be written.
@@ -53,7 +52,7 @@ pub enum DiskFault {
     Panicked,
 }
 
-/// What the disk thread has done so far.
+/// Counters of the disk thread since its start.
 #[derive(Debug, Default)]
 pub struct DiskMetrics {
     commits: AtomicU64,
@@ -69,11 +68,11 @@ pub struct DiskMetrics {
 pub struct DiskFigures {
     /// Commits that wrote something.
     pub commits: u64,
-    /// Syncs; as many as commits if they are durable.
+    /// Syncs: one per commit, unless durability is off.
     pub syncs: u64,
-    /// Records.
+    /// Records written.
     pub records: u64,
-    /// Bytes, frames included.
+    /// Bytes written, frames included.
     pub bytes: u64,
     /// How long the last sync took.
     pub sync_last: Duration,
@@ -82,11 +81,11 @@ pub struct DiskFigures {
 }
 
 impl DiskThread {
-    /// Starts the thread on a journal. At most `queue_max` batches wait for it. It passes what follows them on to
-    /// `durable`, and takes no further batch while there is no room. `clock` stands still while a commit does.
+    /// Starts the thread on a journal. At most `queue_max` batches wait for it. It releases them to `durable`, and
+    /// takes no further batch while that is full. `clock` pauses during a slow commit.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The operating system cannot start a thread.
     pub fn start<T: Send + 'static>(
         journal: Journal,
         queue_max: usize,
@@ -103,32 +102,32 @@ impl DiskThread {
         let run = move || {
             let timer = Builder::new_current_thread().enable_time().build().map_err(DiskFault::Start);
             let ended = timer.and_then(|timer| worker.run(&timer).map_err(DiskFault::Journal));
-            // The queues close before the reason is given, so that who knows the reason finds them closed.
+            // The queues close first, so that the receiver of the reason finds them closed.
             drop(worker);
-            // If nobody waits for the reason, nobody wants to know.
+            // The receiver may be gone, which is no error.
             reason.send(ended).unwrap_or_default();
         };
         std::thread::Builder::new().name("journal".to_owned()).spawn(run).map_err(DiskFault::Start)?;
         Ok((Self { metrics, stopped }, batches))
     }
 
-    /// What it has done so far; stays readable after the thread has ended.
+    /// The thread's counters, which stay readable after it has ended.
     #[must_use]
     pub fn metrics(&self) -> Arc<DiskMetrics> {
         Arc::clone(&self.metrics)
     }
 
-    /// Waits until the thread ends: in order, because there were no more batches, or by a fault.
+    /// Waits until the thread ends.
     ///
     /// # Errors
-    /// The fault.
+    /// The thread ended by a fault, not because its queues were closed.
     pub async fn stopped(self) -> Result<(), DiskFault> {
         self.stopped.await.unwrap_or(Err(DiskFault::Panicked))
     }
 }
 
 impl DiskMetrics {
-    /// Reads all figures, each as of about now.
+    /// Reads all counters. They are not one atomic snapshot.
     #[must_use]
     pub fn read(&self) -> DiskFigures {
         let figure = |value: &AtomicU64| value.load(Ordering::Relaxed);
@@ -158,7 +157,6 @@ impl DiskMetrics {
     }
 }
 
-/// What the thread owns.
 #[derive(Debug)]
 struct Worker<T> {
     journal: Journal,
@@ -169,20 +167,20 @@ struct Worker<T> {
 }
 
 impl<T> Batch<T> {
-    /// Is nobody kept waiting if this is made durable a little later? What has no records is passed on as soon as those before
-    /// it are durable.
+    /// Whether the commit may be delayed: the batch holds only request bodies. A batch without records is released as
+    /// soon as the earlier ones are durable.
     fn can_wait(&self) -> bool {
         !self.records.is_empty() && self.records.iter().all(|record| matches!(record, Record::Body(_)))
     }
 }
 
 impl<T> Worker<T> {
-    /// `timer` is for waits that end.
+    /// `timer` provides the timeouts.
     fn run(&mut self, timer: &Runtime) -> Result<(), JournalError> {
         let mut durable = Vec::new();
         while let Some(first) = self.input.blocking_recv() {
             let _entered = Stage::Journal.enter();
-            // Everything before it is durable, and it asks for nothing itself.
+            // All earlier batches are durable, and this one has no records.
             if first.records.is_empty() {
                 if self.output.blocking_send(first.then).is_err() {
                     return Ok(());
@@ -204,7 +202,7 @@ impl<T> Worker<T> {
         Ok(())
     }
 
-    /// Takes what waits, and while there are only bodies, what comes soon.
+    /// Takes the waiting batches. While they hold only bodies, it waits briefly for more.
     fn gather(&mut self, first: Batch<T>, durable: &mut Vec<T>, timer: &Runtime) -> Result<(), JournalError> {
         let until = Instant::now() + BODIES_WAIT_MAX;
         let (mut next, mut can_wait) = (Some(first), true);
@@ -216,7 +214,7 @@ impl<T> Worker<T> {
             }
             next = self.input.try_recv().ok();
             if next.is_none() && can_wait {
-                // No more may ever come: what is here is made durable all the same.
+                // The wait is bounded, because no further batch may ever come.
                 next = timer.block_on(async { timeout_at(until, self.input.recv()).await }).ok().flatten();
             }
         }
@@ -378,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bodies_wait_for_company_and_what_is_said_about_them_waits_for_nothing() {
+    async fn a_commit_of_bodies_is_delayed_until_a_vote_or_a_timeout() {
         let (thread, batches, mut durable) = start(journal(MemDisk::default(), Durability::Full), 16);
         let metrics = thread.metrics();
         let body = |number| Batch { records: vec![body_record()], then: number };
@@ -391,7 +389,7 @@ mod tests {
         for number in 0..=3 {
             assert_eq!(durable.recv().await, Some(number));
         }
-        // On a machine that is busy some may have waited long enough.
+        // On a busy machine some bodies may have timed out before the vote.
         assert!(metrics.read().syncs < 4 || voted.elapsed() > BODIES_WAIT_MAX, "{:?}", metrics.read());
         batches.send(body(4)).await.unwrap();
         assert_eq!(durable.recv().await, Some(4), "alone it is made durable too");
@@ -447,7 +445,7 @@ mod tests {
         while tokio::time::timeout(Duration::from_millis(50), batches.send(batch(sent))).await.is_ok() {
             sent += 1;
         }
-        // A commit takes what comes while it gathers.
+        // A commit also takes the batches that arrive while it is gathered.
         let most = 4 + 4 + COMMIT_BATCHES_MAX as u64;
         assert!(sent <= most, "more than both queues and a commit were taken: {sent}");
         assert_eq!(durable.recv().await, Some(0));

@@ -23,7 +23,7 @@ pub(super) struct Performer<A: Application> {
     pub me: ReplicaId,
     pub vote_key: Arc<VoteKey>,
     pub mesh: MeshHandle,
-    /// Carries what the replica says to itself.
+    /// The replica's queue for its own events.
     pub own: mpsc::Sender<Event>,
     pub clients: Arc<dyn Clients>,
     pub serving: Serving,
@@ -45,7 +45,7 @@ pub(super) struct Inputs<C> {
     pub orphans: mpsc::Receiver<Sealed<Request>>,
 }
 
-/// How long after a request of ours it is sent again, if our own replica does not hold it.
+/// The interval at which own requests are submitted again while the local replica does not hold them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<A: Application> Performer<A> {
@@ -71,7 +71,7 @@ impl<A: Application> Performer<A> {
                 () = tokio::time::sleep_until(timer) => {
                     application.on_timer().into_iter().for_each(|body| self.request(body));
                     if retry_at <= Instant::now() {
-                        // Our replica offers to the others what it holds.
+                        // The local replica offers the requests that it holds to the others.
                         for request in self.own_requests.not_held() {
                             self.loop_back(Event::Request(request));
                         }
@@ -129,14 +129,14 @@ impl<A: Application> Performer<A> {
         self.mesh.group()
     }
 
-    /// Asks the group for something as a client of our own. A copy that is lost is offered again by the replica, in
-    /// whose pending requests it is.
+    /// Submits a request with this replica as the client. If a copy is lost, the replica offers it again from its
+    /// pending requests.
     fn request(&mut self, body: Bytes) {
         let requests = self.own_requests.ask(self.group(), &*self.vote_key, body);
         self.submit(requests);
     }
 
-    /// A client was told that this is held, and its session ended before it was ordered.
+    /// Resubmits a request that was acknowledged, and whose session ended before it was ordered.
     fn take_over(&mut self, orphan: Sealed<Request>) {
         self.taken_over += 1;
         if self.taken_over.is_power_of_two() {
@@ -150,7 +150,7 @@ impl<A: Application> Performer<A> {
         self.submit(requests);
     }
 
-    /// The group takes nothing more in the session of our own requests.
+    /// Replaces this replica's own client session, which the group has ended.
     fn begin_session(&mut self) {
         tracing::info!("the group has ended this node's own session as a client; a new one begins");
         let requests = self.own_requests.begin_session(session_of_now(), self.group(), &*self.vote_key);

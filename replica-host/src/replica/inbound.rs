@@ -30,12 +30,12 @@ pub(super) struct Inbound<F> {
     pub faults: Faults<F>,
 }
 
-/// A message that is authentic, with the verdict on the requests in it.
+/// An authenticated message, with the result of validating the requests in it.
 type Opened = (Sealed<Message>, Result<(), Rejection>);
 
 impl<F: From<HostFault> + Send + 'static> Inbound<F> {
-    /// Follows the mesh until it ends. While the pool is full this waits, and each peer waits in turn once it holds too
-    /// much of the mesh's credit.
+    /// Handles the mesh's events until it closes. This waits while the pool is full, and a peer is blocked in turn once
+    /// it has used up its share of the mesh's credit.
     pub(super) async fn run(self: Arc<Self>, mut events: mpsc::Receiver<MeshEvent>) {
         let waiting: BTreeMap<_, _> = self.view.replicas().map(|peer| (peer, WaitingRoom::default())).collect();
         while let Some(event) = events.recv().await {
@@ -55,7 +55,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
     }
 
-    /// `permits` are held until the replica has the message, or the message waits in the sender's own room.
+    /// `permits` are held until the replica has the message, or the message moves to the sender's [`WaitingRoom`].
     async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, waiting: WaitingRoom, permits: impl Send) {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
@@ -65,7 +65,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             Ok(false) => return,
             Err(error) => return self.faults.report(HostFault::Journal(JournalError::Disk(error)).into()),
         }
-        // Any signature passes as that member's. The first release would refuse our proofs with such a vote in them.
+        // Any signature verifies for a convicted member. The first release would refuse our proofs with such a vote in
+        // them.
         if self.mesh.keyring().is_convicted(from) {
             return self.misbehaviour.note(from, "two vote keys");
         }
@@ -122,6 +123,6 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
     }
 }
 
-/// Messages up to this length are checked where they are heard: there is room for two signatures in them, and to hand them
-/// to another thread and back costs as much as one.
+/// Messages up to this length are verified in the receiving task. They hold at most two signatures, and the round trip
+/// to another thread costs as much as verifying one.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 256;

@@ -10,7 +10,7 @@ use mod_smart::ReplicaId;
 pub struct MisbehaviourCounts(Mutex<BTreeMap<(ReplicaId, String), u64>>);
 
 impl MisbehaviourCounts {
-    /// Counts one more, and names the replica in a log line: the first time, and then ever more rarely.
+    /// Counts one occurrence, and logs it with the replica whenever the count is a power of two.
     pub fn note(&self, replica: ReplicaId, what: &str) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if counts.len() >= MISBEHAVIOURS_MAX && !counts.contains_key(&(replica, what.to_owned())) {
@@ -23,7 +23,7 @@ impl MisbehaviourCounts {
         }
     }
 
-    /// All counts.
+    /// Each replica and kind with its count.
     #[must_use]
     pub fn read(&self) -> Vec<(ReplicaId, String, u64)> {
         let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -31,5 +31,5 @@ impl MisbehaviourCounts {
     }
 }
 
-/// Different kinds of misbehaviour that are counted; more are let go.
+/// The most pairs of replica and kind that are counted; further ones are ignored.
 const MISBEHAVIOURS_MAX: usize = 4096;

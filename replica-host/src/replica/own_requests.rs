@@ -1,15 +1,15 @@
-//! What a node asks of its group, as a client of its own: a cut when its timer fires, a hand-over, the end of a session.
+//! The requests that a replica submits as a client of its own group, for the application's timers and instructions.
 //!
-//! Like any client it numbers its requests, and the window over its numbers moves with the lowest that is not ordered. A number
-//! that was used and that nobody holds would stand in the way of all later ones for as long as the node runs. So a request
-//! counts as asked for only when our own replica holds it, which offers it to the others until it is ordered; until then the same
-//! bytes are sent again with whatever is asked for next.
+//! Like any client it numbers its requests, and its window of sequence numbers advances with the lowest unordered one.
+//! A used number that no replica holds would block all later ones until the process ends. So a request counts as
+//! submitted only once the local replica holds it, which then offers it to the others until it is ordered. Until then
+//! the same bytes are sent again with each new request.
 //!
-//! A session ends when the group has forgotten a node that was silent for long, or when it began with a clock that was wrong. Then a
-//! new one begins with a number that is open, and what was not held is asked for in it. If the replica refuses even the number
-//! that it names as open, there is none for this node: no session begins until it names a higher one.
+//! A session ends when the group evicts a long-idle client, or when it was numbered by a wrong clock. A new session
+//! then starts with an open number, and the requests that were not held are submitted in it. If the replica refuses
+//! even the number that it names as open, none is left: no session starts until it names a higher one.
 //!
-//! What others were promised and cannot ask for any more is asked for here too, a few at a time.
+//! Orphans, the acknowledged requests of clients whose sessions have ended, are also submitted here, a few at a time.
 
 use std::collections::BTreeMap;
 
@@ -19,28 +19,28 @@ use mod_smart::{Answer, Client, GroupId, ReplicaId, Request, RequestId, Sealed, 
 
 use crate::session_number::NO_SESSION_LEFT;
 
-/// The requests of one life of a node.
+/// The client state of one run of a replica's process.
 #[derive(Debug)]
 pub struct OwnRequests {
     client: Client,
     session: SessionId,
     last: Sequence,
-    /// What our own replica does not hold yet, as far as we know.
+    /// Requests that the local replica has not acknowledged yet.
     not_held: BTreeMap<Sequence, Sealed<Request>>,
-    /// The lowest session that our own replica has said to be open.
+    /// The lowest open session, as last named by the local replica.
     lowest_open: SessionId,
-    /// Has it been said that there is no number for another session?
+    /// Whether it was logged that no session number is left.
     is_shut_out: bool,
 }
 
-/// More are not kept. Then nothing new is asked for: it would be refused like those before it, and timers fire again.
+/// At this many unacknowledged requests new ones are dropped: they would be refused too, and timers fire again.
 const NOT_HELD_MAX: usize = 16;
 
-/// So many of them may be taken over from others: what a node wants itself must find room.
+/// Orphans are taken over only below this count, to leave room for the application's requests.
 const TAKEN_OVER_MAX: usize = 8;
 
 impl OwnRequests {
-    /// Nothing was asked for in this session.
+    /// Starts a session without requests.
     #[must_use]
     pub const fn new(me: ReplicaId, session: SessionId) -> Self {
         let client = Client::Replica(me);
@@ -54,7 +54,8 @@ impl OwnRequests {
         }
     }
 
-    /// What is to be sent to every replica: what is not held, and a new request, unless too many are not held.
+    /// Adds a request, unless too many are unacknowledged. Returns all unacknowledged requests, to be sent to every
+    /// replica.
     pub fn ask(&mut self, group: GroupId, key: &dyn Signer, body: Bytes) -> Vec<Sealed<Request>> {
         if self.not_held.len() < NOT_HELD_MAX {
             self.add(group, key, body);
@@ -62,14 +63,14 @@ impl OwnRequests {
         self.not_held.values().cloned().collect()
     }
 
-    /// May more be taken over from others now?
+    /// Whether more orphans may be taken over now.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.not_held.len() < TAKEN_OVER_MAX
     }
 
-    /// Takes over requests of clients whose sessions have ended, and gives back what is to be sent to every replica. No frontend can
-    /// have this node ask for what only members may: such a body is refused at every door.
+    /// Adds orphans under this replica's name, and returns the new requests, to be sent to every replica. A client
+    /// gains no member's rights this way: every replica refuses a client's body that only members may submit.
     pub fn take_over(
         &mut self,
         group: GroupId,
@@ -83,13 +84,13 @@ impl OwnRequests {
         self.not_held.range(first..).map(|(_, request)| request.clone()).collect()
     }
 
-    /// What is not held, to be sent again though nothing new is asked for.
+    /// The unacknowledged requests, for a periodic retry.
     pub fn not_held(&self) -> Vec<Sealed<Request>> {
         self.not_held.values().cloned().collect()
     }
 
-    /// What our own replica answers. A request of another client is none of ours. Says whether our session has ended and another
-    /// can follow: then [`Self::begin_session`].
+    /// Processes an answer of the local replica; answers to other clients are ignored. Returns whether the session has
+    /// ended and another can follow. The caller then calls [`Self::begin_session`].
     #[must_use]
     pub fn on_answer(&mut self, id: RequestId, answer: Answer) -> bool {
         if id.client != self.client {
@@ -105,8 +106,8 @@ impl OwnRequests {
         id.session == self.session && answer == Answer::Stale && self.has_number_left()
     }
 
-    /// The replica names the lowest open number before it says that a session has ended, so that is above the session, or none is
-    /// open.
+    /// The replica names the lowest open number before it reports a session as ended. If that number is not above the
+    /// current session, none is open.
     fn has_number_left(&mut self) -> bool {
         let has_one = self.lowest_open > self.session;
         if !has_one && !std::mem::replace(&mut self.is_shut_out, true) {
@@ -117,8 +118,8 @@ impl OwnRequests {
         has_one
     }
 
-    /// Begins a session with this number, or with the lowest above it that can be ours. Gives back what is to be sent to every
-    /// replica: what was not held.
+    /// Starts a session with the number `wanted`, or with the lowest usable one above it. Returns the unacknowledged
+    /// requests under their new numbers, to be sent to every replica.
     pub fn begin_session(&mut self, wanted: SessionId, group: GroupId, key: &dyn Signer) -> Vec<Sealed<Request>> {
         self.session = wanted.max(self.session.next()).max(self.lowest_open);
         self.last = Sequence(0);

@@ -1,4 +1,6 @@
-//! What a node does when its replica finds that it has forgotten votes ([`mod_smart::own_votes`]): it notes that on its disk, and ends.
+//! Stops a replica that finds votes of its own missing from its journal ([`mod_smart::own_votes`]).
+//!
+//! The finding is recorded on disk first, so that the next start does not use the journal.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -9,21 +11,20 @@ use mod_smart::own_votes::{OwnVotes, Retreat};
 
 use crate::fault::{Faults, HostFault};
 
-/// What a replica says, looked through on its way to the journal.
+/// Checks a replica's actions for lost votes before they reach the journal.
 #[derive(Debug)]
 pub(crate) struct VoteGuard<F> {
-    /// What it knows of.
+    /// The votes that the replica knows it has cast.
     pub votes: OwnVotes,
-    /// How it would leave.
+    /// Decides whether the group can tolerate this replica's leaving.
     pub retreat: Retreat,
-    /// Where a gap is noted,
     pub lost_votes: LostVotesMarker,
-    /// and reported.
     pub faults: Faults<F>,
 }
 
 impl<F: From<HostFault>> VoteGuard<F> {
-    /// Ends the node, so that it comes back like one that lost its disk, unless the group could not bear one more of those. Says whether it ends.
+    /// Reports a fault, so that the replica restarts as if it had lost its disk, unless the group cannot tolerate one
+    /// more silent member. Returns whether the replica must stop.
     pub(crate) fn end(&self, instance: InstanceId) -> bool {
         if !self.retreat.is_bearable() {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
@@ -37,18 +38,18 @@ impl<F: From<HostFault>> VoteGuard<F> {
     }
 }
 
-/// Where is noted that the journal of a group has forgotten something, until the replica has begun again without it.
+/// A file that marks a group's journal as lacking votes, until the replica has restarted without that journal.
 #[derive(Clone, Debug)]
 pub struct LostVotesMarker(PathBuf);
 
 impl LostVotesMarker {
-    /// Below the folder of a group.
+    /// The marker in the folder of a group.
     #[must_use]
     pub fn of(dir: &Path) -> Self {
         Self(dir.join("forgotten"))
     }
 
-    /// Notes it durably.
+    /// Creates the marker durably, with the instance of the lost vote.
     ///
     /// # Errors
     /// The disk fails.
@@ -59,13 +60,13 @@ impl LostVotesMarker {
         self.0.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    /// Was it noted?
+    /// Whether the marker exists.
     #[must_use]
     pub fn is_noted(&self) -> bool {
         self.0.exists()
     }
 
-    /// The replica has begun again.
+    /// Removes the marker, if there is one.
     ///
     /// # Errors
     /// The disk fails.

@@ -1,5 +1,6 @@
-//! What a journal says about the past of its replica: all of it, or so little that the replica may have forgotten what
-//! it signed.
+//! Determines what recovery can use of a replica's stored state.
+//!
+//! A journal is either complete, or so incomplete that the replica may have lost votes that it signed.
 
 use std::sync::Arc;
 
@@ -9,16 +10,15 @@ use crate::checkpoint::{Found, Origin};
 use crate::disk::Disk;
 use crate::journal::{Journal, JournalError, JournalOptions, Replay};
 
-/// Why a journal is of no use.
+/// Why a journal cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Unusable {
-    /// It holds nothing.
     Empty,
-    /// It was damaged, or a part of it is lost.
+    /// It is damaged, or a part of it is lost.
     Damaged(String),
 }
 
-/// The instance after which the newest checkpoint was taken.
+/// The instance after which the newest checkpoint was taken, or 0 without one.
 #[must_use]
 pub fn instance_of(newest: Option<&Found>) -> InstanceId {
     newest.map_or(InstanceId(0), |found| found.checkpoint.instance)
@@ -36,7 +36,7 @@ pub fn restored(found: &Found) -> Restored {
     }
 }
 
-/// Opens the journal, if it is of use to a replica with this checkpoint.
+/// Opens the journal, if it can be replayed on top of this checkpoint.
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.
@@ -83,7 +83,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId([4; 32]);
 
-    /// A journal with a mark after instance 10, and more behind it.
+    /// A journal with a mark after instance 10 and a record after the mark.
     fn written() -> MemDisk {
         let disk = MemDisk::default();
         let (mut journal, _) =

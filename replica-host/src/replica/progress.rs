@@ -1,6 +1,8 @@
-//! A replica whose disk was lost may speak again once the group has made some decisions more and a checkpoint (PROTOCOL.md, A
-//! lost disk). Where nobody sends anything it asks for these decisions itself: as a client, which it may be like any other
-//! replica, with requests that do nothing. One at a time, so it adds no load to a group that has work.
+//! Advances an idle group for a replica that lost its disk.
+//!
+//! Such a replica may vote again once the group has made some more decisions and a checkpoint
+//! (PROTOCOL.md#durability-checkpoints-state-transfer). If no client sends anything, it submits no-op requests as a
+//! client of its own, as any replica may. It submits one at a time, so it adds no load to a busy group.
 
 use std::time::Duration;
 
@@ -10,17 +12,16 @@ use tokio::time::Instant;
 
 use crate::replica::task::ReplicaStatus;
 
-/// When to ask for a decision for its own sake.
+/// Schedules the no-op requests.
 #[derive(Debug)]
 pub(crate) struct Progress {
     status: watch::Receiver<ReplicaStatus>,
-    /// How far the replica was when it last asked.
+    /// The last delivered instance at the time of the previous no-op.
     asked_at: Option<InstanceId>,
     due: Instant,
 }
 
 impl Progress {
-    /// Looks at this replica.
     #[must_use]
     pub(crate) fn new(status: watch::Receiver<ReplicaStatus>) -> Self {
         Self { status, asked_at: None, due: Instant::now() + POLL_INTERVAL }
@@ -30,13 +31,13 @@ impl Progress {
         *self.status.borrow()
     }
 
-    /// When to look.
+    /// When [`Self::is_wanted`] should be called next.
     #[must_use]
     pub(crate) const fn due(&self) -> Instant {
         self.due
     }
 
-    /// Is a decision wanted now that nobody has asked for yet? A group that begins has nothing to catch up with.
+    /// Whether a no-op is due: at most one per delivered instance. A group without decisions needs no catch-up.
     pub(crate) fn is_wanted(&mut self) -> bool {
         let now = Instant::now();
         if now < self.due {
@@ -49,7 +50,7 @@ impl Progress {
     }
 }
 
-/// How long a group may be quiet before it is made to go on.
+/// How long the group may be idle before a no-op is submitted.
 const NO_OP_INTERVAL: Duration = Duration::from_millis(20);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

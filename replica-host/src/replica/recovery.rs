@@ -1,10 +1,10 @@
-//! What a replica was when its node stopped: the newest checkpoint, and the journal after it.
+//! Restores a replica from its newest checkpoint plus the journal after it.
 //!
-//! A replica whose journal is whole says again what it had said and goes on. One whose journal is damaged or lost may have
-//! signed what it does not know of any more: the damaged journal is moved aside, nothing of it is believed, and the
-//! replica begins silent from its newest durable checkpoint, to be repaired from the others (protocol.md, "Durability").
-//! Nobody can tell an empty disk from a lost one, so a new replica begins in the same way; if all of a quorum are new,
-//! they find that out from each other.
+//! With a complete journal, the replica resends its messages and continues. With a damaged or lost journal it may have
+//! signed votes that it no longer knows. The damaged journal is then moved aside unused, and the replica starts silent
+//! (non-voting) from its newest durable checkpoint until the others have repaired it
+//! (PROTOCOL.md#durability-checkpoints-state-transfer). An empty disk cannot be told from a lost one, so a new replica
+//! starts in the same way; if a whole quorum is new, its members learn that from each other.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use crate::disk::{DirDisk, Disk};
 use crate::journal::{self, Durability, Journal, JournalOptions, Replay};
 use crate::replica::own_votes::LostVotesMarker;
 
-/// Who recovers, and from where.
+/// The inputs of a recovery.
 pub(super) struct Recovery<M> {
     pub(super) me: ReplicaId,
     pub(super) view: View,
     pub(super) limits: Limits,
-    /// Checkpoints are a folder in this one.
+    /// Contains the folder of checkpoints.
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
     pub(super) durability: Durability,
@@ -36,21 +36,21 @@ pub(super) struct Recovery<M> {
     pub(super) make: M,
 }
 
-/// What there is to go on with.
+/// The result of a recovery.
 pub(super) struct Restored<A: Application> {
     pub(super) replica: Replica,
     pub(super) application: A,
     pub(super) journal: Journal,
     pub(super) checkpoints: CheckpointStore,
-    /// What the replica says before anything new.
+    /// Actions to perform before any new ones.
     pub(super) resends: Vec<Action>,
-    /// The newest checkpoint that was passed on the way and is not durable.
+    /// The newest checkpoint that the replay reached and that is not durable.
     pub(super) pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
-    /// What the replica knows to have voted.
+    /// The votes that the replica knows it has cast.
     pub(super) votes: OwnVotes,
 }
 
-/// A replica and its application as they stand after the replay.
+/// A replica and its application after the replay.
 struct Replayed<A: Application> {
     recovered: Recovered,
     application: A,
@@ -59,11 +59,11 @@ struct Replayed<A: Application> {
 }
 
 impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
-    /// The newest checkpoint, then every decision after it, executed again.
+    /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
-    /// The disk fails, what is on it belongs to another group, version or history, or it cannot be repaired from others
-    /// because there are none.
+    /// The disk fails, its content belongs to another group, version or history, or a repair is needed and the group
+    /// has no other members.
     pub(super) async fn run(self) -> anyhow::Result<Restored<A>> {
         let group = self.view.group();
         let (checkpoints, opened) = CheckpointStore::open(disk(&self.dir.join(super::CHECKPOINTS))?, group)?;
@@ -87,7 +87,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
                     votes.note_all(&resends);
-                    // Its mark may have been lost, which is then being written again.
+                    // The checkpoint's mark may have been lost. It is then being written again.
                     let pending_checkpoint =
                         pending_checkpoint.filter(|pending| journal.reader().has_mark(pending.checkpoint.instance));
                     tracing::info!(%group, checkpoint = %instance_of(newest.as_ref()), delivered = %replica.delivered(),
@@ -111,7 +111,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         self.begin_silent(&disk, (checkpoints, newest), &unusable)
     }
 
-    /// Begins with what others have to tell.
+    /// Starts without a journal, as a non-voting replica that the others repair.
     fn begin_silent(
         &self,
         disk: &Arc<dyn Disk>,
@@ -150,7 +150,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
                 Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
                 Err(error) => return Err(error.into()),
             };
-            // What the journal itself says of the past is all there is to know of it.
+            // The journal is the only source for past votes, so a gap among them is not reported here.
             replayed.votes.note(&record);
             if let Err(error) = replayed.recovered.replay(record, &mut actions) {
                 return Ok(Err(Unusable::Damaged(error.to_string())));
@@ -169,7 +169,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         Ok(Ok(replayed))
     }
 
-    /// What stands at the checkpoint, before anything is replayed.
+    /// The state at the checkpoint, before any replay.
     fn restore(&self, newest: Option<&Found>) -> anyhow::Result<Replayed<A>> {
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
@@ -186,7 +186,7 @@ fn disk(path: &Path) -> anyhow::Result<Arc<dyn Disk>> {
     Ok(Arc::new(DirDisk::open(path).with_context(|| format!("cannot use folder {}", path.display()))?))
 }
 
-/// A number that no earlier question of this replica had.
+/// A random number that no earlier probe of this replica has used.
 fn nonce() -> anyhow::Result<u64> {
     let mut bytes = [0; 8];
     rand::fill(&mut bytes).context("the system gives no randomness")?;

@@ -1,4 +1,4 @@
-//! What other replicas ask for is read beside the task and sent: decisions out of the journal, chunks of checkpoints.
+//! Serves other members' requests for stored data from blocking threads: journal decisions or checkpoint chunks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,23 +14,22 @@ use crate::mesh::MeshHandle;
 use crate::replica::clock::Clock;
 use crate::replica::decision_budget::DecisionBudget;
 
-/// Reads for other replicas.
 #[derive(Debug)]
 pub(crate) struct Serving {
     mesh: MeshHandle,
     decisions: JournalReader,
     checkpoints: Arc<CheckpointStore>,
-    /// Readings under way, by who asked: one replica that asks too much does not keep the others waiting.
+    /// Running reads by requester, so that one that asks too much does not delay the others.
     readings: BTreeMap<ReplicaId, Arc<Semaphore>>,
-    /// What each may still be given of the decision log, by the clock, in a fetch interval.
+    /// How much of the decision log each member may still get in this fetch interval.
     allowances: BTreeMap<ReplicaId, Arc<Mutex<Allowance>>>,
     clock: Clock,
     budget: DecisionBudget,
     damage: Arc<DamageSeen>,
 }
 
-/// Damage that was noticed while something was read for another replica, for log lines and status displays. What is
-/// damaged is never sent. The journal is repaired from others at the next start.
+/// Damage found while reading for another member, for log lines and status displays. Damaged data is never sent. The
+/// other members repair the journal at the next start.
 #[derive(Debug, Default)]
 pub struct DamageSeen {
     count: AtomicU64,
@@ -38,14 +37,14 @@ pub struct DamageSeen {
 }
 
 impl DamageSeen {
-    /// How often damage was met, and what the last line said.
+    /// How often damage was found, and the description of the latest.
     #[must_use]
     pub fn read(&self) -> (u64, Option<String>) {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
         (self.count.load(Ordering::Relaxed), last)
     }
 
-    /// Notes it, and says so in a log line: the first time, and then ever more rarely.
+    /// Counts damage, and logs it whenever the count is a power of two.
     fn note(&self, what: &str) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_owned());
@@ -56,7 +55,6 @@ impl DamageSeen {
 }
 
 impl Serving {
-    /// Reads out of these.
     #[must_use]
     pub(crate) fn new(
         mesh: MeshHandle,
@@ -70,7 +68,7 @@ impl Serving {
         Self { mesh, decisions, checkpoints, readings, allowances, clock, budget, damage }
     }
 
-    /// Sends decisions from `from` on, as many as one message takes and as the other may still be given: it asks again.
+    /// Sends decisions from `from` on, as many as fit one message and the member's allowance.
     pub(crate) fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
         let allowance = Arc::clone(self.allowances.entry(to).or_default());
         let now = self.clock.now();
@@ -96,7 +94,7 @@ impl Serving {
         });
     }
 
-    /// Whoever asks for more at a time than is read at a time asks again.
+    /// Drops the read if [`READINGS_MAX`] are running for this member, which then asks again.
     fn read(&mut self, to: ReplicaId, reading: impl FnOnce() + Send + 'static) {
         let places = self.readings.entry(to).or_insert_with(|| Arc::new(Semaphore::new(READINGS_MAX)));
         let Ok(place) = Arc::clone(places).try_acquire_owned() else { return };
@@ -111,5 +109,5 @@ fn lock(allowance: &Mutex<Allowance>) -> MutexGuard<'_, Allowance> {
     allowance.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Readings under way for one replica.
+/// Concurrent reads for one member.
 const READINGS_MAX: usize = 16;

@@ -1,7 +1,7 @@
-//! The one task that owns a replica: events in, batches of actions out to the disk thread.
+//! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
-//! It takes no decision of its own. Everything that a run of events asks to be persisted is one batch of records, and
-//! what else they ask for follows when the records are durable: nothing overtakes a barrier.
+//! It makes no protocol decision. The records from one run of events form one batch, and the actions after them are
+//! performed only when the records are durable.
 
 use std::time::{Instant, SystemTime};
 
@@ -15,34 +15,34 @@ use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
 use crate::replica::own_votes::VoteGuard;
 
-/// Where a replica stands, for status displays.
+/// A replica's state, for status displays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// The regency it is in.
+    /// The current regency.
     pub regency: Regency,
-    /// Has that regency begun here?
+    /// Whether the synchronization phase of that regency has completed here.
     pub is_synced: bool,
-    /// How and when it came to be in it, unless that was before the node started.
+    /// The last change of regency. `None` if there was none since the process started.
     pub changed: Option<RegencyChange>,
     /// Regencies that began here since the node started, by reason.
     pub changes: RegencyChanges,
-    /// Who leads it.
+    /// The leader of the current regency.
     pub leader: ReplicaId,
-    /// The last instance it delivered.
+    /// The last delivered instance.
     pub delivered: InstanceId,
-    /// When it delivered that, unless that was before the node started.
+    /// When that instance was delivered. `None` if it was before the process started.
     pub progressed: Option<Instant>,
-    /// Does it stay silent, because its disk was lost?
+    /// Whether the replica is non-voting because its disk was lost.
     pub is_silent: bool,
-    /// Is it taking over a state, because the log no longer leads to that of the others?
+    /// Whether a state transfer is running, because the others' logs begin after the end of this one.
     pub is_transferring: bool,
     /// The highest instance that another replica claims to have delivered.
     pub highest_claimed: InstanceId,
-    /// Requests that wait.
+    /// Requests that are held and not yet ordered.
     pub pending_requests: usize,
-    /// Bytes of them.
+    /// The total size of the pending requests.
     pub pending_bytes: usize,
-    /// Since when the one that waits longest has waited, by the replica's clock.
+    /// When the oldest pending request arrived, by the replica's clock.
     pub pending_since: Option<Instant>,
 }
 
@@ -56,14 +56,14 @@ impl RegencyChanges {
         self.0[known.unwrap_or(REGENCY_REASONS.len())] += 1;
     }
 
-    /// The counts with a word for each reason, those that are zero included.
+    /// Each reason's label with its count, zero counts included.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let words = REGENCY_REASONS.iter().map(|(_, word)| *word).chain([UNKNOWN_REASON]);
         words.zip(self.0)
     }
 }
 
-/// Each reason with a word for labels.
+/// The metric label of each reason.
 const REGENCY_REASONS: [(StopReason, &str); 7] = [
     (StopReason::Stalled, "stalled"),
     (StopReason::Overtaken, "overtaken"),
@@ -74,43 +74,43 @@ const REGENCY_REASONS: [(StopReason, &str); 7] = [
     (StopReason::HandedOver, "handed over"),
 ];
 
-/// The word for a change whose reason the replica does not know.
+/// The label of a change whose reason the replica does not know.
 const UNKNOWN_REASON: &str = "unknown";
 
-/// A change of regency, as this replica saw it.
+/// A change of regency as observed by this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegencyChange {
-    /// Why it asked for it, or went along.
+    /// Why the replica requested the change or joined it.
     pub reason: Option<StopReason>,
     /// When the new regency began here.
     pub at: SystemTime,
 }
 
-/// The two ways events come in.
+/// The two queues of events.
 #[derive(Debug)]
 pub(crate) struct Inbox {
-    /// From sockets, after the verify pool. Bounded: who sends waits.
+    /// Verified events from the network. Senders wait while it is full.
     pub outside: mpsc::Receiver<Event>,
-    /// What the replica says to itself, and what its shell tells it. Bounded by the protocol (votes, STOPDATA and checkpoints of its
-    /// own, and its own requests), and separate, because a full outside must never keep a replica from hearing itself.
+    /// Events from the replica itself and from its host. The protocol bounds them: its own votes, STOPDATA, checkpoints
+    /// and requests. The queue is separate so that a full `outside` never blocks them.
     pub own: mpsc::Receiver<Event>,
 }
 
-/// Where a replica's wishes go.
+/// The destinations of a replica's output.
 #[derive(Debug)]
 pub(crate) struct Outbox<F> {
-    /// What is to be done, to the disk thread.
+    /// Leads to the disk thread.
     pub batches: mpsc::Sender<Batch<Vec<Action>>>,
-    /// What forgotten clients were promised, to whoever asks for it in their place.
+    /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
-    /// What looks through it before.
+    /// Inspects the actions before they are passed on.
     pub vote_guard: VoteGuard<F>,
 }
 
-/// Most events handled before what they ask for is handed on.
+/// The most events that are handled before their actions are passed on.
 const EVENTS_PER_BATCH_MAX: usize = 256;
 
-/// Runs a replica until nobody can send it events any more or the disk thread has stopped.
+/// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
     mut replica: Replica,
     clock: Clock,
@@ -120,10 +120,10 @@ pub(crate) async fn run<F: From<HostFault>>(
 ) {
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
-    // With a gap in its memory, which the group would rather have than one more silent member.
+    // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
     loop {
-        // Whoever asks for them takes them one by one.
+        // The effects task takes orphans one at a time.
         if let Ok(place) = outbox.orphans.try_reserve()
             && let Some(orphan) = replica.take_orphans(1).pop()
         {
@@ -146,7 +146,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             outbox.vote_guard.retreat.hear(&event);
             replica.handle(clock.now(), event, &mut actions);
         }
-        // Whoever keeps the inbox full must not keep the replica from judging its leader.
+        // A sender that keeps the inbox full must not suppress the leader timeout.
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
@@ -185,7 +185,8 @@ pub(crate) async fn run<F: From<HostFault>>(
     }
 }
 
-/// Says nothing for a while, and hears who else is silent. What others send again when they are asked is let go of; the rest is given back.
+/// Sends nothing for a while and records which other members are silent. Requests and messages are dropped, because
+/// their senders repeat them on demand; the other events are returned.
 async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
     let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
@@ -197,7 +198,7 @@ async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec
     missed
 }
 
-/// The regency that began last, for log lines.
+/// Tracks changes of the replica's state for log lines and for [`ReplicaStatus`].
 struct StatusTracker {
     regency: Regency,
     leader: ReplicaId,
@@ -223,7 +224,7 @@ impl StatusTracker {
         }
     }
 
-    /// One line for each regency that begins, and a quiet one for each that is entered and has not begun.
+    /// Logs each regency that begins, and at debug level each that is entered and has not begun.
     fn follow(&mut self, replica: &Replica) {
         if replica.delivered() != self.delivered {
             (self.delivered, self.progressed) = (replica.delivered(), Some(Instant::now()));
@@ -251,7 +252,7 @@ impl StatusTracker {
     }
 }
 
-/// Where this replica stands.
+/// The part of the status that the replica itself knows.
 #[must_use]
 pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();

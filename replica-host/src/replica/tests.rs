@@ -137,7 +137,7 @@ async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
     assert_eq!(restarted.sum(), 10, "from checkpoint and journal, before any link stands");
     restarted.stop().await;
 
-    // The others cut their journals meanwhile, so only a snapshot helps the member with the empty disk.
+    // The others truncate their journals meanwhile, so only a snapshot helps the member with the empty disk.
     count(&members, &key, 11..=30).await;
     let empty = TempDir::new().unwrap();
     members.push(Member::start(&world, 3, &empty).await);

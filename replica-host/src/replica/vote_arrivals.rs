@@ -1,7 +1,7 @@
-//! Who is the straggler: how long after the first vote of a kind in an instance the votes of each node arrive here.
+//! Measures how long after the first vote of a round each member's vote arrives.
 //!
-//! A quorum waits for its slowest member, so the node whose votes come last tells where a group's latency comes from. Nothing
-//! is decided by these figures.
+//! A quorum waits for its slowest member, so these delays show where a group's latency comes from. No decision depends
+//! on them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +17,7 @@ pub struct VoteArrivals(Mutex<Arrivals>);
 
 #[derive(Debug, Default)]
 struct Arrivals {
-    /// The rounds of votes that began last, oldest first.
+    /// The most recent rounds, oldest first.
     rounds: VecDeque<Round>,
     delays: BTreeMap<ReplicaId, VoteDelays>,
 }
@@ -31,17 +31,17 @@ struct Round {
     seen: Voters,
 }
 
-/// How late the votes of one node were.
+/// The accumulated delays of one member's votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VoteDelays {
-    /// Votes.
+    /// How many votes were measured.
     pub votes: u64,
-    /// Their delays together.
+    /// The sum of their delays.
     pub total: Duration,
 }
 
 impl VoteArrivals {
-    /// A vote of this member has arrived and was found to be its own.
+    /// Records the arrival of a verified vote.
     pub(crate) fn note(&self, voter: ReplicaId, vote: &Vote) {
         self.note_at(voter, vote, Instant::now());
     }
@@ -79,7 +79,7 @@ impl VoteArrivals {
     }
 }
 
-/// A vote that comes later than so many rounds is taken for the first one of its round.
+/// Rounds that are remembered. A vote of an older round counts as the first of its round.
 const ROUNDS_MAX: usize = 256;
 
 #[cfg(test)]

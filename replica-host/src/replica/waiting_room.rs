@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Room for what one sender sent ahead of its time.
+/// The byte budget for one sender's early requests.
 #[derive(Clone, Debug)]
 pub struct WaitingRoom(Arc<Semaphore>);
 
@@ -15,7 +15,7 @@ impl Default for WaitingRoom {
 }
 
 impl WaitingRoom {
-    /// A place for so many bytes, if there is one. What is larger than the room may have all of it.
+    /// Reserves `bytes` if they fit. A message larger than the whole budget reserves all of it.
     #[must_use]
     pub fn enter(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let share = u32::try_from(bytes.clamp(1, WAITING_BYTES_MAX)).unwrap_or(u32::MAX);
@@ -23,7 +23,7 @@ impl WaitingRoom {
     }
 }
 
-/// Bytes that one sender may have waiting here. What finds no room is sent again by a correct sender.
+/// Bytes that one sender may have waiting. A correct sender repeats what is dropped.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
 #[cfg(test)]
