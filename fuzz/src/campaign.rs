@@ -1,4 +1,5 @@
-//! Mutation of a corpus for a time or a number of runs, without a look inside: what is new is an outcome of a new class.
+//! Mutates a corpus for a time or a number of runs. It uses no coverage: an input is new if its outcome is of a new
+//! class.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

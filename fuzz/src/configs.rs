@@ -1,6 +1,7 @@
-//! Configurations of the corpus of updates, each as it is and once more with policies that ask for nobody.
+//! The configurations for the corpus of updates, each also with policies that require no signature.
 //!
-//! With the real policies a mutation hardly ever passes the signatures, with the free ones it reaches everything behind.
+//! With the real policies a mutation hardly ever passes the signature check; with the open ones it reaches the code
+//! behind.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;

@@ -1,4 +1,4 @@
-//! What several targets decode against: one real channel, one ordering group, keys that are none.
+//! Fixtures that several targets decode against: one real channel, one ordering group, fake keys.
 
 use std::sync::LazyLock;
 

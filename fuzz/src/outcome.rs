@@ -1,4 +1,4 @@
-//! What became of an input, coarse enough to tell one kind of behaviour from another.
+//! The result of one input, coarse enough to classify behaviour.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
-//! Known mistakes, put back on purpose: does the simulator find each of them?
+//! Mutation testing: reintroduces known mistakes to check that the simulator finds each.
 //!
-//! A *mutant* is a small file in `integration/mutants`: prose that says which mistake it is, and replacements in source
-//! files. It is applied to a copy of the tree under `target/mutants`, the simulator is built there, and seeds run until
-//! one fails. The product's own code has no switch for any of this.
+//! A *mutant* is a small file in a folder of `integration/mutants`: a description of the mistake, and replacements in
+//! source files. It is applied to a copy of the tree under `target/mutants`, the simulator is built there, and seeds
+//! run until one fails. The product's own code has no switch for any of this.
 //!
 //! ```text
 //! # What is wrong, where it was seen, and what should find it.
@@ -36,25 +36,25 @@ use crate::binary::workspace;
 pub struct Budget {
     /// Seeds until a mutant counts as alive.
     pub seeds: u64,
-    /// Threads.
+    /// Threads that run seeds.
     pub jobs: usize,
 }
 
-/// What became of a mutant.
+/// The result of running a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// This seed failed, and so many were needed; the checker's words.
+    /// A seed failed.
     Killed {
         /// Seeds that had run when it failed, this one included.
         seeds: u64,
-        /// What the simulator said.
+        /// The simulator's description of the failure.
         why: String,
         /// How long the simulator ran.
         took: Duration,
     },
     /// This test failed.
     KilledByTest {
-        /// Its name.
+        /// The name of the failed test.
         test: String,
         /// How long the tests ran.
         took: Duration,
@@ -66,7 +66,7 @@ pub enum Verdict {
     },
 }
 
-/// All mutants, by name.
+/// All mutants of all folders, sorted by name.
 ///
 /// # Errors
 /// The folder or one of its files cannot be read.
@@ -128,7 +128,7 @@ fn run_test(tree: &Tree, arguments: &[String]) -> anyhow::Result<Verdict> {
         return Ok(Verdict::Alive { took });
     }
     let text = String::from_utf8_lossy(&output.stdout);
-    // A test with real processes can fail for another reason than the mutant: whoever reads the table has to see which it was.
+    // A test with real processes can fail for another reason than the mutant, so the table must show the reason.
     text.lines().skip_while(|line| !line.contains("panicked at")).take(3).for_each(|line| eprintln!("{line:.300}"));
     let failed = text.lines().find_map(failed_test).unwrap_or("the test program itself stopped");
     Ok(Verdict::KilledByTest { test: failed.to_owned(), took })

@@ -1,4 +1,4 @@
-//! The worlds set by hand: what they must show holds.
+//! Every scenario of the simulator meets its expectations.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use integration::sim::scenarios::Scenario;

@@ -1,5 +1,5 @@
-//! A sample of simulated worlds, as many as fit into the test command: nothing that must not be is seen, the sample is worth
-//! counting, and those that once failed run twice with equal hashes.
+//! Runs a sample of simulated worlds: no property is violated, the sample does enough work, and seeds that once failed
+//! run twice with equal hashes.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use integration::sim::Options;

@@ -1,4 +1,4 @@
-//! The journal on a disk that lies.
+//! The journal on a disk that returns damaged data.
 
 mod start;
 

@@ -1,6 +1,6 @@
-//! What replicas and clients say to each other, and what the core keeps.
+//! The messages and records of the protocol.
 //!
-//! One value has one encoding, so whatever is accepted encodes to the bytes it came from.
+//! One value has one encoding, so accepted input encodes to the same bytes again.
 
 mod seeds;
 

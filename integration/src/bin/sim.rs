@@ -1,4 +1,4 @@
-//! `sim`: runs simulated worlds from seeds, tells the story of one, and measures in worlds set by hand. See [`integration::sim`].
+//! `sim`: the command line of the deterministic simulator. See [`integration::sim`].
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

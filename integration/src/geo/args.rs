@@ -1,4 +1,4 @@
-//! What can be asked of the laboratory on the command line.
+//! The laboratory's command line.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Does what was asked for on the command line.
+//! Executes the laboratory's commands.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ use super::measure::measure;
 use super::plan_finding::plan;
 use crate::page::Page;
 
-/// Runs a command. Says whether every target was met.
+/// Runs a command. Returns whether every target was met.
 ///
 /// # Errors
-/// The arguments make no sense, a world went wrong, or a file cannot be written.
+/// The arguments are invalid, a simulation failed, or a file cannot be written.
 pub fn run(args: &GeoArgs) -> anyhow::Result<bool> {
     let conditions = args.world.conditions()?;
     let findings = match &args.command {
@@ -92,5 +92,5 @@ fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Version of the figures for programs.
+/// The version of the JSON output.
 const SCHEMA: u32 = 1;

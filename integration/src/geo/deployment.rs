@@ -1,4 +1,4 @@
-//! Where the replicas of a group are, who leads, what their votes weigh, and which messages a request costs.
+//! The placement of a group: sites, leader, vote weights, message pattern.
 
 use super::matrix::{Matrix, Site};
 
@@ -9,7 +9,7 @@ pub struct Deployment {
     pub replicas: Vec<Site>,
     /// The replicas whose votes weigh more, by their place in `replicas`; empty if all weigh the same.
     pub heavy: Vec<usize>,
-    /// How many may fail.
+    /// How many replicas may be faulty.
     pub f: usize,
     /// Which messages a request costs.
     pub pattern: Pattern,
@@ -38,7 +38,7 @@ pub enum Pattern {
     Standard,
     /// The reply leaves after the quorum of WRITEs: WHEAT.
     Tentative,
-    /// Without WRITE: replicas may crash and do not lie.
+    /// Without WRITE: replicas may crash but are not Byzantine.
     Crash,
     /// The reply leaves after more WRITEs, `ceil((n + 3f + 1) / 2)`, without ACCEPT.
     Fast,
@@ -53,7 +53,7 @@ pub enum Pattern {
 pub enum Replies {
     /// A quorum, by weight.
     Quorum,
-    /// So many replicas.
+    /// This many replicas, whatever their weights.
     Heads(usize),
 }
 
@@ -133,7 +133,7 @@ impl Deployment {
         is_known && self.quorum.is_none()
     }
 
-    /// Where, who leads, who is heavy, in words.
+    /// The sites, the leader and the heavy replicas, as text.
     #[must_use]
     pub fn describe(&self, matrix: &Matrix) -> String {
         let name = |(replica, site): (usize, &Site)| {

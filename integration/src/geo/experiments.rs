@@ -13,14 +13,14 @@ use super::finding::Finding;
 use super::world::{Cost, Weather};
 pub(super) use measured::{Measured, engine_of, measure};
 
-/// An experiment.
+/// A named experiment of the thesis.
 #[derive(Clone, Copy, Debug)]
 pub struct Experiment {
     /// What it is called on the command line.
     pub name: &'static str,
     /// What it shows.
     pub about: &'static str,
-    /// Does it.
+    /// Runs the experiment.
     pub run: fn(&Conditions) -> anyhow::Result<Finding>,
 }
 
@@ -31,11 +31,11 @@ pub struct Conditions {
     pub weather: Weather,
     /// What work costs.
     pub cost: Cost,
-    /// Of the window that is wider than one.
+    /// The size of the wider window that is compared with a window of one.
     pub window: u64,
     /// How many requests of each client stand behind a figure with jitter, about.
     pub requests: u32,
-    /// All chance comes from here.
+    /// The source of all randomness.
     pub seed: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What an experiment came to: tables, charts, targets, and the same as data.
+//! The result of an experiment: tables, charts, targets, raw data.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use crate::page::{Axis, Chart, Part, Section, Series, Table};
 pub struct Finding {
     /// The command that made it.
     pub name: &'static str,
-    /// What was done.
+    /// The heading of its section.
     pub title: String,
     /// How to read it. An empty line begins a new paragraph.
     pub text: String,
@@ -19,22 +19,22 @@ pub struct Finding {
     pub tables: Vec<Table>,
     /// Distributions.
     pub charts: Vec<Chart>,
-    /// What was promised.
+    /// The goals that the figures are compared with.
     pub targets: Vec<Target>,
-    /// The figures for programs.
+    /// The figures as JSON.
     pub data: Value,
 }
 
-/// Something that was promised.
+/// A goal with the figure that was measured for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// What.
+    /// The quantity that is measured.
     pub what: String,
-    /// How much of it.
+    /// The required value, as text.
     pub goal: String,
-    /// What was measured.
+    /// The measured value, as text.
     pub figure: String,
-    /// Is that enough?
+    /// Whether the figure reaches the goal.
     pub is_met: bool,
 }
 
@@ -50,7 +50,7 @@ impl Finding {
         self.targets.push(Target { what: what.to_owned(), goal: goal.to_owned(), figure, is_met });
     }
 
-    /// As a part of a page.
+    /// Renders it as a section of a page.
     #[must_use]
     pub fn section(&self) -> Section {
         let mut section = Section::new(&self.title);
@@ -63,7 +63,7 @@ impl Finding {
         section
     }
 
-    /// For programs.
+    /// Renders it as JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         let targets: Vec<Value> = self
@@ -74,7 +74,7 @@ impl Finding {
         json!({"experiment": self.name, "title": self.title, "targets": targets, "figures": self.data})
     }
 
-    /// For a person at a terminal.
+    /// Renders it as plain text.
     #[must_use]
     pub fn console(&self) -> String {
         let mut text = format!("{}\n{}\n", self.title, "=".repeat(self.title.chars().count()));

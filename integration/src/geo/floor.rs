@@ -1,10 +1,10 @@
-//! The least that messages cost, computed from distances alone and with nothing of the protocol's code.
+//! The lower bound of a request's latency, computed from distances alone, without the protocol's code.
 //!
-//! Every replica is at its best: it does everything at once, and no message is lost or late. What a client of a site then waits
-//! for a single request is a chain of *quorum times*: the moment at which messages of enough weight have come. Three things are
-//! ours and not the thesis's: clients send to all replicas, so a body travels beside the PROPOSE that names it; a replica
-//! writes when it has both; and votes may be counted before the proposal has come, which matters where a detour is shorter
-//! than the way (Oregon and Ireland by Virginia, in table 5.7).
+//! Replicas take no time, and no message is lost or late. A client's wait for a single request is then a chain of
+//! *quorum times*: the moments at which messages of enough weight have arrived. Three things differ from the thesis:
+//! clients send to all replicas, so a body travels beside the PROPOSE that names it; a replica sends WRITE when it has
+//! both; and votes may be counted before the proposal arrives, which matters where a detour is shorter than the direct
+//! path (Oregon to Ireland through Virginia, in table 5.7).
 
 use super::deployment::{Deployment, Pattern, Replies};
 use super::matrix::{Matrix, Site};
@@ -13,14 +13,14 @@ use super::matrix::{Matrix, Site};
 /// everything is `f` times what the thesis says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scale {
-    /// Of each replica.
+    /// The weight of each replica.
     pub weights: Vec<u32>,
     /// What a quorum weighs at least.
     pub quorum: u32,
 }
 
 impl Scale {
-    /// Of a deployment.
+    /// Computes the weights of a deployment.
     #[must_use]
     pub fn of(deployment: &Deployment) -> Self {
         let (n, f, delta) = (deployment.n(), deployment.f, deployment.delta());
@@ -112,7 +112,7 @@ impl<'a> Steps<'a> {
         proposal.max(self.asked(replica))
     }
 
-    /// When each replica has heard WRITEs of this weight.
+    /// When each replica has received WRITEs of this weight.
     fn certified(&self, weight: u32) -> Option<Vec<(f64, usize)>> {
         let written = self.each(|replica| Some(self.proposed(replica)))?;
         self.each(|replica| self.heard_of(replica, &written, weight))
@@ -128,7 +128,7 @@ impl<'a> Steps<'a> {
         self.heard_of(replica, said, self.scale.quorum)
     }
 
-    /// When a replica has heard so much weight of what replicas said at these times.
+    /// When a replica has received this weight of the messages that were sent at these times.
     fn heard_of(&self, replica: usize, said: &[(f64, usize)], weight: u32) -> Option<f64> {
         let site = |replica: usize| self.deployment.replicas[replica];
         let arrivals = said.iter().map(|(at, from)| (at + self.way(site(*from), site(replica)), *from)).collect();

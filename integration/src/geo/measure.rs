@@ -1,4 +1,4 @@
-//! One deployment under one load, as the command line describes it.
+//! Measures one deployment under one load, as the command line describes them.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use super::stats::{p50, percentile};
 use super::world::{self, Load, Setup, Weather};
 use crate::page::Table;
 
-/// Measures it.
+/// Simulates the deployment and reports its latencies.
 ///
 /// # Errors
-/// The arguments make no sense, or the world went wrong.
+/// The arguments are invalid, or the simulation failed.
 pub fn measure(conditions: &Conditions, args: &MeasureArgs) -> anyhow::Result<Finding> {
     let matrix = args.place.matrix()?;
     let clients = args.place.client_sites(&matrix)?;

@@ -1,4 +1,4 @@
-//! The planner: of all ways to place a group over sites, the one whose clients wait least, by the [`mod@floor`].
+//! The planner: searches all placements of a group for the lowest latency by the [`mod@floor`].
 
 use super::deployment::{Deployment, Pattern, Replies};
 use super::floor::{Scale, floor, mean};
@@ -15,13 +15,13 @@ pub struct Search {
     pub pattern: Pattern,
     /// Where clients are.
     pub clients: Vec<Site>,
-    /// What is to be small.
+    /// The figure to minimise.
     pub goal: Goal,
     /// See [`Deployment::signatures`].
     pub signatures: usize,
 }
 
-/// What is to be small.
+/// The figure that the planner minimises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Goal {
     /// The mean over the clients' sites.
@@ -33,13 +33,13 @@ pub enum Goal {
 /// A deployment, and what it promises.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// The leader first, and after it who is to follow it.
+    /// The leader comes first, then its successors in order.
     pub deployment: Deployment,
     /// In milliseconds, in the order of the clients' sites.
     pub latencies: Vec<f64>,
-    /// Over the clients' sites.
+    /// The mean latency over the clients' sites.
     pub mean: f64,
-    /// Over the clients' sites.
+    /// The highest latency among the clients' sites.
     pub worst: f64,
     /// How many deployments were looked at.
     pub considered: u64,
@@ -48,13 +48,13 @@ pub struct Plan {
 /// What the loss of a site does.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// Which site.
+    /// The site that is lost.
     pub site: Site,
-    /// Who leads then.
+    /// The leader after the loss.
     pub leader: Site,
-    /// What votes weigh that are left, and what a quorum weighs.
+    /// The weight of the remaining votes, and that of a quorum.
     pub left: (u32, u32),
-    /// How many can sign that are left, and how many have to.
+    /// How many signers remain, and how many a block needs.
     pub signers: (usize, usize),
     /// Latencies at the clients' sites in milliseconds; none at the lost site, and none anywhere if nothing can be ordered.
     pub latencies: Vec<Option<f64>>,
@@ -68,9 +68,9 @@ pub enum PlanError {
     /// The group is larger than the matrix.
     #[error("f = {f} with {delta} spare replicas takes {needed} sites, and there are {sites}")]
     Sites {
-        /// As asked.
+        /// The requested number of faults.
         f: usize,
-        /// As asked.
+        /// The requested number of spare replicas.
         delta: usize,
         /// How many replicas that is.
         needed: usize,
@@ -80,7 +80,7 @@ pub enum PlanError {
     /// A group that tolerates nothing is not planned, and weights are not defined for it.
     #[error("f is 1 or more")]
     Faults,
-    /// Nobody to be quick for.
+    /// No client site was given.
     #[error("no site has clients")]
     Clients,
     /// It would take too long.
@@ -112,7 +112,7 @@ impl Search {
     /// Looks at every choice of sites, leader and heavy replicas. Of equals, the first in the order of the matrix wins.
     ///
     /// # Errors
-    /// The question makes no sense, or has too many answers.
+    /// The search is invalid, or has too many candidates.
     pub fn best(&self, matrix: &Matrix) -> Result<Plan, PlanError> {
         let (n, sites) = (self.n(), matrix.len());
         if self.f == 0 {
@@ -181,7 +181,7 @@ impl Search {
         }
     }
 
-    /// Puts those who follow the leader in order: who serves the clients best while all before it are down comes first.
+    /// Orders the leader's successors: next comes the one that serves the clients best while all before it are down.
     fn with_followers(&self, matrix: &Matrix, deployment: Deployment) -> Deployment {
         let cost = |replica: usize| {
             let mut order: Vec<usize> = (0..deployment.n()).filter(|other| *other != replica && *other != 0).collect();

@@ -1,4 +1,4 @@
-//! A plan for people: what it promises, what the simulation says to that, what each failure does, and the configuration.
+//! Presents a plan: predicted and simulated latencies, the effect of each failure, the configuration.
 
 use std::fmt::Write as _;
 
@@ -18,7 +18,7 @@ use crate::page::Table;
 /// Searches for the best plan, and confirms it by simulation.
 ///
 /// # Errors
-/// The question makes no sense, or a world went wrong.
+/// The search is invalid, or a simulation failed.
 pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding> {
     let matrix = args.place.matrix()?;
     let clients = args.place.client_sites(&matrix)?;

@@ -1,4 +1,4 @@
-//! What is said of many latencies.
+//! Statistics of latencies.
 
 /// The latency that this share of them does not exceed (0 to 1), by the nearest rank; not a number if there are none.
 #[must_use]

@@ -1,8 +1,8 @@
-//! A group and its clients in virtual time: the core and the block cutter as they are, frontends' rules, and a network that is
-//! nothing but distances, unless more is asked for.
+//! Simulates a fault-free group with its clients, to measure latency.
 //!
-//! Unlike [`crate::sim`], nothing goes wrong here: what is measured is how long a request takes. Nothing reads a clock, and all
-//! chance comes from one number, so a world that is run twice comes to the same hash.
+//! It runs the real core and block cutter and the frontends' rule of finality in virtual time. The network has only
+//! distances, unless more is configured. Unlike [`crate::sim`] it injects no faults. Nothing reads a clock, and all
+//! randomness comes from one seed, so two runs have the same hash.
 
 mod client;
 mod core_node;
@@ -33,7 +33,7 @@ use node::{Effect, Node};
 pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
 use step_node::StepNode;
 
-/// What became of a world.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     /// For each client, how long its requests took, in milliseconds, in the order of the answers.
@@ -44,10 +44,10 @@ pub struct Outcome {
     pub hash: u64,
 }
 
-/// Lives one world to its end.
+/// Runs one world to its end.
 ///
 /// # Errors
-/// The deployment is none that its engine knows, or something happened that cannot in a world without faults.
+/// The engine does not support the deployment, or something happened that is impossible without faults.
 pub fn run(setup: &Setup) -> anyhow::Result<Outcome> {
     let mut world = World::new(setup)?;
     world.live();
@@ -146,7 +146,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// A place reads what has come when it has read all that came before.
+    /// A place processes a frame after all that arrived before it.
     fn arrive(&mut self, from: Place, to: Place, frame: Frame) {
         let cost = &self.setup.cost;
         let takes = cost.message + cost.verify * frame.signatures() + cost.envelope * frame.envelopes();
@@ -203,7 +203,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Does what a place wants. What it sends leaves when it has done the work before it.
+    /// Performs a place's effects. A frame leaves when the work before it is done.
     fn grant(&mut self, place: Place, effects: Vec<Effect>) {
         for effect in effects {
             match effect {

@@ -1,4 +1,4 @@
-//! One mutant: prose, and replacements in source files.
+//! The file format of a mutant.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,9 +25,9 @@ pub struct Mutant {
 pub struct Replacement {
     /// Path in the tree.
     pub file: PathBuf,
-    /// The text as it is. It stands in the file exactly once.
+    /// The original text, which must occur in the file exactly once.
     pub old: String,
-    /// The text as it should never be.
+    /// The faulty text that replaces it.
     pub new: String,
 }
 

@@ -21,7 +21,7 @@ impl Tree {
         Self { root }
     }
 
-    /// Where it is.
+    /// The folder of the copy.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root

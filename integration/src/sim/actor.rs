@@ -1,9 +1,8 @@
-//! What a Byzantine replica may do.
+//! The interface of a Byzantine replica.
 //!
-//! A liar is a whole honest replica with somebody at its mouth and its ears: an [`Actor`] decides what of its speech
-//! really leaves, and what else does. It can sign as itself and as every other liar of its world, it never holds the key
-//! of an honest replica or of a frontend, and what it sends goes through the same bytes, seals and network as everything
-//! else.
+//! A liar contains a complete honest replica. An [`Actor`] filters that replica's input, decides which of its messages
+//! are sent, and adds others. It can sign as itself and as every other liar of its world, but never holds the key of an
+//! honest replica or of a frontend. Its messages pass through the same encoding, seals and network as all others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +17,15 @@ use mod_smart::{GroupId, Message, ReplicaId, Request, Sealed, Signature, Signer 
 
 use super::keys::Key;
 
-/// A liar: an honest replica runs inside it, and this decides what of its speech really leaves, and what else does.
+/// A Byzantine strategy, wrapped around an honest replica.
 pub trait Actor {
-    /// A short name, unique among the actors: it selects the actor on the command line and stands in traces.
+    /// A short, unique name, which selects the actor on the command line and appears in traces.
     fn name(&self) -> &'static str;
 
-    /// The honest replica wants to send `message` to `to` (already signed). Push what really leaves into `hand`.
+    /// The honest replica sends the signed `message` to `to`. Only what is put into `hand` is really sent.
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>);
 
-    /// Something arrived from another replica, before the honest replica hears it. Returns whether it may hear it.
+    /// Intercepts a message from another replica. Returns whether the honest replica gets it.
     fn on_receive(&mut self, _from: ReplicaId, _message: &Message, _hand: &mut Hand<'_>) -> bool {
         true
     }
@@ -34,7 +33,7 @@ pub trait Actor {
     /// Called about every 10 ms of virtual time.
     fn on_tick(&mut self, _hand: &mut Hand<'_>) {}
 
-    /// A block signature is about to leave: push what really does into `hand`.
+    /// The honest replica pushes a block signature. Only what is put into `hand` is really sent.
     fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
         hand.push(push);
     }
@@ -43,11 +42,11 @@ pub trait Actor {
 /// What a replica tells a frontend about a block: a signed header, and from one of the replicas the whole block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockPush {
-    /// Which frontend it is for.
+    /// The index of the receiving frontend.
     pub frontend: usize,
-    /// How sure the replica is of it.
+    /// Whether the block is decided or tentative at the sender.
     pub finality: Finality,
-    /// The header of the block.
+    /// The header that is signed.
     pub header: BlockHeader,
     /// What the signature covers beside the header.
     pub metadata_value: Bytes,
@@ -58,12 +57,12 @@ pub struct BlockPush {
 }
 
 impl BlockPush {
-    /// Signs header and metadata value as `signer`, in place of whatever signature stood there.
+    /// Signs header and metadata value as `signer`, replacing any earlier signature.
     pub fn sign(&mut self, signer: ReplicaId) {
         self.signature = Key::block(signer).sign(&self.preimage());
     }
 
-    /// Did this replica sign it?
+    /// Whether the signature verifies under this replica's block key.
     #[must_use]
     pub fn is_signed_by(&self, signer: ReplicaId) -> bool {
         self.signature == Key::block(signer).sign(&self.preimage())
@@ -74,36 +73,36 @@ impl BlockPush {
     }
 }
 
-/// What a liar has in its hand.
+/// An actor's access to the world: what it knows, and its outbox.
 #[derive(Debug)]
 pub struct Hand<'a> {
-    /// What time it is.
+    /// The current virtual time.
     pub now: Time,
-    /// Who the liar is.
+    /// The replica that this actor controls.
     pub me: ReplicaId,
-    /// Among whom.
+    /// The members of the group with their weights.
     pub view: &'a View,
     /// Which group every signature is made for.
     pub group: GroupId,
-    /// The only source of chance: everything from one seed.
+    /// The only source of randomness, derived from the seed.
     pub random: &'a mut Rng,
-    /// All liars of this world, this one included: whoever lies has the keys of all of them.
+    /// All liars of this world, this one included. Each holds the keys of all.
     pub coalition: Voters,
     /// The clients' requests it has seen lately, oldest first, at most [`REQUESTS_SEEN_MAX`].
     pub requests: &'a [Sealed<Request>],
     /// The configurations that were in force, the present one last.
     pub configurations: &'a [Arc<ChannelConfig>],
     pub(crate) sent: &'a mut Vec<Outgoing>,
-    /// The STOPDATA that it has shown, of itself and of other liars.
+    /// The STOPDATA that it has sent, signed by itself or by other liars.
     pub(crate) shown: &'a mut Vec<SignedStopData>,
-    /// What it has tried, for those who count it.
+    /// The attacks that it has tried, for the statistics.
     pub(crate) tricks: &'a mut Vec<&'static str>,
 }
 
 /// How many requests a liar remembers.
 pub const REQUESTS_SEEN_MAX: usize = 64;
 
-/// Something that leaves a liar.
+/// Something that a liar sends.
 #[derive(Clone, Debug)]
 pub(crate) enum Outgoing {
     Message { delay: Duration, to: ReplicaId, bytes: Bytes },

@@ -1,4 +1,4 @@
-//! Many seeds, one after the other on each of some threads.
+//! Runs a range of seeds on several threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -12,38 +12,38 @@ use super::{Options, Outcome, run};
 pub struct Campaign {
     /// The first seed.
     pub from: u64,
-    /// How many.
+    /// The number of consecutive seeds.
     pub seeds: u64,
-    /// On so many threads.
+    /// The number of threads.
     pub jobs: usize,
-    /// Each once only, instead of twice with equal hashes.
+    /// Run each seed once, instead of twice with a comparison of the hashes.
     pub is_once: bool,
-    /// What else the seeds share.
+    /// The options of every run, apart from the seed.
     pub options: Options,
     /// Stop after so many failures.
     pub failures_max: usize,
 }
 
-/// What became of a campaign.
+/// The result of a campaign.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// How many seeds were run.
     pub seeds: u64,
-    /// Their figures added up.
+    /// The sum of their statistics.
     pub counts: Counts,
     /// Seeds that failed, and why.
     pub failures: Vec<(u64, String)>,
-    /// How long the slowest seed took to come to rest once faults had ended, in nanoseconds, and which that was.
+    /// The longest time that a seed took to settle after the faults ended, in nanoseconds, and that seed.
     pub slowest: (u64, u64),
-    /// How long it took, on a real clock.
+    /// The wall-clock time of the campaign.
     pub elapsed: Duration,
 }
 
 impl Campaign {
-    /// Runs all seeds. `progress` is told now and then.
+    /// Runs all seeds, and calls `progress` periodically.
     ///
     /// # Errors
-    /// The options make no sense.
+    /// The options are invalid or contradict each other.
     pub fn run(&self, mut progress: impl FnMut(&Summary)) -> anyhow::Result<Summary> {
         let (next, start) = (AtomicU64::new(self.from), Instant::now());
         let (results, received) = mpsc::channel();
@@ -110,13 +110,13 @@ impl Campaign {
 }
 
 impl Summary {
-    /// A figure per seed.
+    /// The mean per seed.
     #[must_use]
     pub fn mean(&self, figure: u64) -> f64 {
         figure as f64 / self.seeds.max(1) as f64
     }
 
-    /// Is such a seed worth counting? What issue and documents ask of the averages.
+    /// Checks that the seeds did enough work on average for the campaign to be meaningful.
     ///
     /// # Errors
     /// Which average is too low.
@@ -140,7 +140,7 @@ impl Summary {
         Ok(())
     }
 
-    /// The figures for a person.
+    /// The statistics as text.
     #[must_use]
     pub fn report(&self) -> String {
         let counts = &self.counts;
@@ -210,7 +210,7 @@ impl Summary {
     }
 }
 
-/// What makes a seed worth counting.
+/// The lowest averages of a meaningful campaign.
 const DECISIONS_MIN: f64 = 100.0;
 const FAULTS_MIN: f64 = 10.0;
 const CHANGES_MIN: f64 = 0.5;

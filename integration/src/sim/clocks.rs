@@ -1,4 +1,4 @@
-//! What the clocks of nodes and frontends show: they may be years apart, and sessions are numbered by them.
+//! The wall clocks of nodes and frontends, which number sessions and may be years apart.
 
 use fastrand::Rng;
 use mod_smart::limits::SESSION_LEAP_MAX;
@@ -6,13 +6,13 @@ use mod_smart::{SessionId, Time};
 
 use super::queue::Place;
 
-/// What each clock shows when the world begins, in microseconds since 1970. Those that are not named begin there.
+/// Each clock's reading at the start, in microseconds since 1970. Clocks that are not listed start at 0.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Clocks(Vec<u64>);
 
 impl Clocks {
-    /// Half of them are right, the others wrong by seconds or by decades. None is near the year in which numbers end: there
-    /// every life of a node begins the same session.
+    /// Half of the clocks are right, the others wrong by seconds or by decades. None is near the year in which session
+    /// numbers run out, where every restart of a node would start the same session.
     pub fn draw(places: usize, random: &mut Rng) -> Self {
         let one = |random: &mut Rng| match random.u8(..8) {
             0..4 => TODAY_US,

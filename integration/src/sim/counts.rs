@@ -1,4 +1,4 @@
-//! What a run came to, in numbers: at its end, and over its course.
+//! The statistics of a run.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -14,15 +14,15 @@ use super::plan::{Plan, is_weighted};
 /// Figures of one run, or of many added up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Instances that somebody correct was given.
+    /// Instances delivered by a correct replica.
     pub decisions: u64,
-    /// The highest regency that somebody correct entered: leaders that were replaced.
+    /// The highest regency that a correct replica entered, which is the number of replaced leaders.
     pub regency_changes: u64,
-    /// Runs with at least one of these.
+    /// Runs with at least one change of regency.
     pub runs_with_regency_change: u64,
-    /// Requests that were made, and acknowledged.
+    /// Requests that were submitted.
     pub requests: u64,
-    /// See `requests`.
+    /// Requests that were acknowledged.
     pub acknowledged: u64,
     /// Requests that found no room at a frontend.
     pub refused: u64,
@@ -32,17 +32,17 @@ pub struct Counts {
     pub certified: u64,
     /// Blocks signed before their decision, over all replicas.
     pub foretold: u64,
-    /// Times that a replica took back what was tentative.
+    /// Times that a replica rolled back tentative executions.
     pub retractions: u64,
     /// Checkpoints saved, over all replicas.
     pub checkpoints: u64,
-    /// States taken over from others.
+    /// Completed state transfers.
     pub transfers: u64,
-    /// Replicas that learnt that they had forgotten votes.
+    /// Replicas that found votes of their own missing from their journals.
     pub forgetful: u64,
-    /// Chunks of states given away.
+    /// Chunks served for state transfers.
     pub chunks: u64,
-    /// Replicas that were silenced by the loss of their disk and speak again.
+    /// Replicas that vote again after the loss of their disk.
     pub readmitted: u64,
     /// Processes that started again.
     pub restarts: u64,
@@ -50,7 +50,7 @@ pub struct Counts {
     pub torn: u64,
     /// Disks that lost what they had reported to be synced.
     pub syncs_lost: u64,
-    /// Messages that were refused at the door.
+    /// Messages that failed decoding or verification.
     pub rejected: u64,
     /// Misbehaviour that replicas reported.
     pub reports: u64,
@@ -68,17 +68,17 @@ pub struct Counts {
     pub forgotten: u64,
     /// Hand-overs that a leader asked for.
     pub hand_overs: u64,
-    /// Worlds by what is special about them.
+    /// Worlds by their special features.
     pub worlds: BTreeMap<&'static str, u64>,
     /// Virtual time in nanoseconds.
     pub time: u64,
-    /// Of that, from the end of the faults until all was well.
+    /// The part of that time from the end of the faults until the group had settled.
     pub settling: u64,
-    /// The longest that took.
+    /// The longest settling time of a run.
     pub settling_max: u64,
-    /// The most that was planned at any time.
+    /// The greatest length of the event queue.
     pub queue_max: usize,
-    /// Events.
+    /// Events that went into the trace's hash.
     pub events: u64,
     last: InstanceId,
     regency: Regency,
@@ -110,7 +110,7 @@ impl Counts {
         }
     }
 
-    /// What is special about a world.
+    /// Counts the special features of a world.
     pub(crate) fn world(&mut self, plan: &Plan) {
         let Plan { view, limits, .. } = plan;
         let is_special = [
@@ -138,7 +138,7 @@ impl Counts {
         *self.tricks.entry(kind).or_default() += 1;
     }
 
-    /// All faults.
+    /// The number of faults of all kinds.
     #[must_use]
     pub fn faults_total(&self) -> u64 {
         self.faults.values().sum()
@@ -189,21 +189,21 @@ impl AddAssign<&Self> for Counts {
     }
 }
 
-/// What worlds are called in which several instances are open at once.
+/// The label of worlds in which several instances are open at once.
 pub(crate) const WIDE: &str = "window above 1";
 
-/// What was delivered when, and who asked for another leader.
+/// Deliveries and requests for another leader over time.
 #[derive(Clone, Debug)]
 pub struct Course {
     interval: Duration,
-    /// Clients' requests that somebody correct was given first in each interval from the beginning on.
+    /// For each interval, the clients' requests that a correct replica first delivered in it.
     delivered: Vec<u64>,
     last: InstanceId,
-    /// Why each replica last asked for another regency, as it says itself.
+    /// The reason that each replica reports for its last STOP.
     reasons: BTreeMap<ReplicaId, StopReason>,
-    /// Who asked for which regency: when, and why.
+    /// The time and reason of each replica's STOP for each regency.
     asked: BTreeMap<(Regency, ReplicaId), (Time, StopReason)>,
-    /// When somebody correct first was in a regency.
+    /// When a correct replica first entered each regency.
     entered: BTreeMap<Regency, Time>,
 }
 
@@ -255,13 +255,13 @@ impl Course {
         delivered as f64 / (self.interval.as_secs_f64() * to.saturating_sub(from).max(1) as f64)
     }
 
-    /// When somebody correct first was in this regency.
+    /// When a correct replica first entered this regency.
     #[must_use]
     pub fn entered(&self, regency: Regency) -> Option<Duration> {
         self.entered.get(&regency).map(|at| Duration::from_nanos(at.0))
     }
 
-    /// Who of the correct replicas asked for another regency: for which one, when, and why.
+    /// The correct replicas' requests for another regency, each with its time and reason.
     pub fn asked(&self) -> impl Iterator<Item = (Regency, ReplicaId, Duration, StopReason)> {
         self.asked.iter().map(|((regency, id), (at, reason))| (*regency, *id, Duration::from_nanos(at.0), *reason))
     }

@@ -1,11 +1,11 @@
-//! Keys of the simulated world: quick to use, and as hard to forge as its liars can try.
+//! Fast fake keys for the simulator, the laboratory and the cost test.
 //!
-//! A signature is a keyed 64-bit checksum. A liar that holds a key signs with it; one that does not cannot, because no key
-//! is ever sent. Nothing here would withstand an attacker who computes.
+//! A signature is a keyed 64-bit checksum. A liar cannot sign without the key, because no key is ever sent. The scheme
+//! has no cryptographic strength.
 
 use mod_smart::{Client, FrontendId, Keyring, ReplicaId, Request, Signature, Signer};
 
-/// A private key of the world.
+/// A fake private key, derived from its owner's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key(u64);
 
@@ -14,7 +14,7 @@ impl Key {
         Self(mix(mix(0x51ed_270b_7a3c_90b5 ^ domain, name), 0x0b5e_55ed))
     }
 
-    /// The vote key of a replica.
+    /// The key with which a replica signs votes.
     #[must_use]
     pub fn vote(replica: ReplicaId) -> Self {
         Self::of(1, u64::from(replica.0))
@@ -26,7 +26,7 @@ impl Key {
         Self::of(2, u64::from(replica.0))
     }
 
-    /// The key of a frontend.
+    /// The key with which a frontend seals requests.
     #[must_use]
     pub fn frontend(frontend: FrontendId) -> Self {
         Self::of(3, frontend.0.chunks(8).fold(0, |sum, chunk| mix(sum, word(chunk))))
@@ -50,7 +50,7 @@ impl Signer for Key {
     }
 }
 
-/// Knows every key of the world.
+/// The keyring that verifies every [`Key`].
 #[derive(Clone, Copy, Debug)]
 pub struct Keys;
 
@@ -71,7 +71,7 @@ pub fn checksum(key: u64, bytes: &[u8]) -> u64 {
     mix(sum, key)
 }
 
-/// Tells the bodies of requests apart.
+/// A checksum that identifies a request's body.
 #[must_use]
 pub fn body_of(request: &Request) -> u64 {
     checksum(0, &request.body)

@@ -1,14 +1,13 @@
-//! The simulated world: one thread, one number, everything that can go wrong.
+//! A deterministic simulator: one thread, one seed, every fault that the protocol must survive.
 //!
-//! A [`world`] is a group of nodes with their frontends, in virtual time. The nodes run the protocol core, the journal, the
-//! checkpoint store and the block cutter as they are; messages travel as bytes through the core's codecs and seals.
-//! What stands in for the outside is here: the [`network`], the [`disk`]s, the [`keys`]. The [`plan`] draws all of it from
-//! the seed; the [`nemesis`] breaks things in the *safety phase*, while the [`checkers`] look at every step; then faults
-//! end, and in the *liveness phase* everybody correct must come to the same place. Liars are [`actor`]s; they lie to the
-//! end. [`scenarios`] are worlds that are set by hand to measure one thing.
+//! A *world* is a group of nodes with their frontends in virtual time. The nodes run the real protocol core, journal,
+//! checkpoint store, ledger and block cutter; messages travel as bytes through the core's codecs and seals. The
+//! [`network`], the disks and the [`keys`] are simulated. The [`plan`] draws all parameters from the seed. [`faults`]
+//! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
+//! phase* all correct replicas must reach the same state. A *liar* is a Byzantine replica, driven by an [`actor`] until
+//! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing.
 //!
-//! Nothing reads a clock, and nothing depends on an order that is not planned: a seed that is run twice must come to the
-//! same hash of its [`trace`].
+//! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
 
 pub mod actor;
 pub mod actors;
@@ -34,25 +33,25 @@ use checkers::Violation;
 use counts::{Counts, Course};
 pub use plan::Options;
 
-/// What became of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// In numbers.
+    /// Statistics of the run.
     pub counts: Counts,
-    /// What must not have been seen, if something was.
+    /// The first property that was violated, if any.
     pub violation: Option<Violation>,
     /// Equal for equal runs.
     pub hash: u64,
-    /// The story, as far as it was asked for.
+    /// The last [`Options::lines`] lines of the trace.
     pub story: Vec<String>,
-    /// What happened when, if that was asked for.
+    /// Deliveries and regency changes over time, if the plan asked for them.
     pub course: Option<Course>,
 }
 
-/// Lives one world to its end.
+/// Runs one world to its end.
 ///
 /// # Errors
-/// The options make no sense.
+/// The options are invalid or contradict each other.
 pub fn run(options: &Options) -> anyhow::Result<Outcome> {
     let mut world = world::World::new(options)?;
     world.run();

@@ -1,4 +1,4 @@
-//! Links between places: each way of each has its own delay and its own troubles.
+//! The simulated network: each direction of each link has its own delay and faults.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use mod_smart::Time;
 
 use super::queue::Place;
 
-/// How quick the network is.
+/// The distribution of message delays.
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
-    /// At least this.
+    /// The smallest delay.
     pub min: Duration,
-    /// And up to so much more.
+    /// The largest random addition to it.
     pub spread: Duration,
-    /// Of a thousand messages, so many take ten times as long.
+    /// Per mille of messages that take ten times as long.
     pub stragglers: u32,
 }
 
@@ -28,7 +28,6 @@ struct Link {
     distance: Duration,
 }
 
-/// All links.
 #[derive(Debug)]
 pub(crate) struct Network {
     places: usize,
@@ -41,7 +40,7 @@ pub(crate) struct Network {
     pub repeats: u32,
     /// Do messages overtake each other?
     pub is_reordering: bool,
-    /// Everything takes so many times as long.
+    /// The factor on all delays.
     pub slowness: u32,
     pub lost: u64,
     pub repeated: u64,
@@ -65,7 +64,7 @@ impl Network {
         }
     }
 
-    /// When the copies of a message arrive that is sent now: none, one or two.
+    /// The arrival times of a message that is sent now: none, one or two.
     pub fn arrivals(&mut self, now: Time, from: Place, to: Place) -> [Option<Time>; 2] {
         if self.link(from, to).is_cut || self.random.u32(..1000) < self.loss {
             self.lost += 1;
@@ -95,7 +94,7 @@ impl Network {
         self.link(from, to).is_cut = true;
     }
 
-    /// Ends every cut. Gives the pairs between which one was, each once.
+    /// Heals all cut links. Returns each pair that was cut, once.
     pub fn join(&mut self) -> Vec<(Place, Place)> {
         let mut joined = Vec::new();
         for a in 0..self.places {
@@ -115,7 +114,7 @@ impl Network {
         link.clogged_until = link.clogged_until.max(until);
     }
 
-    /// Whoever sends from here has new connections: what it says now does not wait for what is still under way.
+    /// Gives this place new connections: its next messages do not wait for those still in transit.
     pub fn connect_anew(&mut self, from: Place) {
         for to in 0..self.places {
             let link = self.link(from, to);
@@ -123,7 +122,7 @@ impl Network {
         }
     }
 
-    /// Ends all troubles but those of messages that are under way.
+    /// Ends all faults. Messages in transit are not affected.
     pub fn calm(&mut self) {
         (self.loss, self.repeats, self.is_reordering, self.slowness) = (0, 0, false, 1);
         self.links.iter_mut().for_each(|link| link.clogged_until = Time(0));

@@ -1,4 +1,4 @@
-//! What a seed stands for: the group, its limits, its surroundings, who lies, and which faults can happen.
+//! Draws the parameters of a world from its seed: group, limits, environment, liars, faults.
 
 use std::time::Duration;
 
@@ -14,29 +14,29 @@ use super::clocks::Clocks;
 use super::faults::FaultKind;
 use super::network::Delays;
 
-/// The name of the group in every world.
+/// The group identifier of every world.
 pub const GROUP: GroupId = GroupId([0x5e; 32]);
 
-/// What may be asked of a run beside its seed.
+/// The seed of a run, with overrides of what it would draw.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The number everything comes from.
+    /// The source of all randomness.
     pub seed: u64,
-    /// This many replicas, instead of as many as the seed says.
+    /// This many replicas, instead of the drawn number.
     pub n: Option<usize>,
-    /// Groups whose replicas only crash, instead of those that the seed says.
+    /// Use the crash fault model, instead of the drawn one.
     pub is_crash_only: bool,
-    /// As many liars of this kind as the group tolerates, instead of those that the seed says.
+    /// As many liars of this kind as the group tolerates, instead of the drawn ones.
     pub actor: Option<String>,
-    /// Batches are given to the applications before they are decided, in every world and not in every other one.
+    /// Execute tentatively in every world, instead of in every second one.
     pub tentative: bool,
     /// A lying client has more names than replicas remember, in every world and not in few.
     pub has_crowd: bool,
-    /// How many lines of the story to keep; none if 0.
+    /// How many lines of the trace to keep; none if 0.
     pub lines: usize,
 }
 
-/// A world before it begins.
+/// The parameters of a world.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub view: View,
@@ -44,7 +44,7 @@ pub(crate) struct Plan {
     /// Do some nodes propose less at once than others?
     pub has_batches_of_its_own: bool,
     pub journal: JournalOptions,
-    /// Who lies, and how.
+    /// Each liar with its strategy.
     pub liars: Vec<(ReplicaId, Make)>,
     pub delays: Delays,
     /// How far apart places are at most.
@@ -60,7 +60,7 @@ pub(crate) struct Plan {
     pub requests_max: u64,
     /// Envelopes in a request: from, to.
     pub envelopes: (usize, usize),
-    /// Whom the policies of the channel ask for.
+    /// Whose signatures the channel's policies require.
     pub writers: Writers,
     /// Between two updates of the configuration, on average; none if never.
     pub update_every: Option<Duration>,
@@ -71,9 +71,9 @@ pub(crate) struct Plan {
     pub access: FrontendAccess,
     /// What the clocks of nodes and frontends show.
     pub clocks: Clocks,
-    /// May one more client be there, that lies?
+    /// Whether an additional, malicious client may exist.
     pub may_client_lie: bool,
-    /// How many names it has.
+    /// How many identities that client has.
     pub liar_names: usize,
     /// Bytes that every state is padded with.
     pub padding: usize,
@@ -114,7 +114,7 @@ impl Plan {
             session_window: [16, 64, 256][random.usize(..3)],
             instances_open_max: draw_alpha(random),
             instances_early_max: [2, 32][random.usize(..2)],
-            // Where nobody writes nothing is tentative.
+            // Tentative execution needs the WRITE phase.
             tentative: view.has_writes() && (options.tentative || random.bool()),
             request_timeout: millis(random, 200..400),
             status_interval: millis(random, 200..500),
@@ -138,7 +138,7 @@ impl Plan {
         };
         let faults = FaultKind::ALL.iter().copied().filter(|_| random.u8(..3) > 0);
         let faults = faults.filter(|fault| may_happen(*fault, &view)).collect();
-        // These have a chance of their own, so that what a seed stood for before they came stays as it was.
+        // These use a separate generator, so that they do not shift the other draws of a seed.
         let mut apart = Rng::with_seed(options.seed ^ 0x000d_00e5_0f4a_11d0);
         let access = match apart.u8(..4) {
             0 => FrontendAccess::draw(&view, liars.iter().map(|(id, _)| *id).collect(), frontends, &mut apart),
@@ -150,7 +150,7 @@ impl Plan {
             // Or they would come to their turns so slowly that none of them is forgotten.
             (limits.batch_requests_max, limits.batch_bytes_max) = (150, 30_000);
         }
-        // Where quorums share the fewest replicas, one that forgot does the most harm.
+        // A replica that lost its disk does the most harm where quorums share the fewest replicas.
         let is_thin = view.fault_model() == FaultModel::Crash || is_weighted(&view);
         let loses_young = is_thin && apart.bool();
         let delays = Delays {
@@ -259,7 +259,7 @@ pub(crate) fn is_weighted(view: &View) -> bool {
     view.replicas().any(|one| view.weight(one) != view.weight(ReplicaId(0)))
 }
 
-/// Where nobody lies, no disk does: a replica that does not know what it forgot is a liar.
+/// Under the crash fault model no disk loses data unnoticed: a replica that is unaware of its loss is Byzantine.
 fn may_happen(fault: FaultKind, view: &View) -> bool {
     let is_lie = matches!(fault, FaultKind::LostSync | FaultKind::CorruptDisk | FaultKind::MisdirectedWrite);
     view.fault_model() == FaultModel::Byzantine || !is_lie

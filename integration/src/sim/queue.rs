@@ -1,4 +1,4 @@
-//! What will happen, in the order of virtual time. What is due at one time happens in the order it was planned in.
+//! The event queue, ordered by virtual time. Events that are due at the same time keep their order of insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,10 +15,10 @@ use super::actor::{BlockPush, Outgoing};
 /// A replica (`0..n`) or a frontend (from `n` on).
 pub type Place = usize;
 
-/// Which run of a replica's process something belongs to: what was planned in an earlier one does not happen any more.
+/// The incarnation of a node's process. Events that were planned for an earlier one are dropped.
 pub type Life = u32;
 
-/// Something that happens.
+/// An event of the simulation.
 #[derive(Debug)]
 pub(crate) enum Happening {
     Frame {
@@ -47,20 +47,20 @@ pub(crate) enum Happening {
     Upgrade,
     ClientLies,
     Fault,
-    /// In a young group somebody's words are held back, and then its disk is lost.
+    /// In a new group a replica's messages are delayed, and then its disk is lost.
     YoungLoss(Option<Place>),
     Relief(Relief),
     /// The end of the liveness phase may have been reached.
     Settled,
 }
 
-/// The end of something that was broken for a while.
+/// The end of a temporary fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Relief {
     Cuts,
     Calm,
     Disk(Place),
-    /// A lying disk loses power now.
+    /// A disk that has skipped syncs loses power now.
     LyingDisk(Place),
 }
 
@@ -86,9 +86,9 @@ pub(crate) enum Frame {
     Submit(Bytes),
     /// To a frontend.
     Answer(RequestId, Digest, Answer),
-    /// "I lack the blocks from this number on."
+    /// Asks for the blocks from this number on.
     Follow(u64),
-    /// "I lack the body of this block."
+    /// Asks for the body of this block.
     FetchBody(u64),
     /// A signed header, perhaps with the body.
     Push(BlockPush),
@@ -105,7 +105,7 @@ impl Frame {
     }
 }
 
-/// A block as all who hold it share it.
+/// A block, shared by all its holders.
 pub(crate) type SharedBlock = Rc<CutBlock>;
 
 #[derive(Debug)]
@@ -134,7 +134,6 @@ impl Ord for Planned {
     }
 }
 
-/// The future.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     planned: BinaryHeap<Planned>,

@@ -1,4 +1,4 @@
-//! The end of a run: is everybody where everybody should be?
+//! Decides whether a run has settled after the faults ended.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::queue::{Happening, Place};
 use super::world::{Phase, World};
 
 impl World {
-    /// A replica that was silenced and speaks again counts towards `f` no more, from that very step on: the checkers ask
-    /// whenever anybody does anything.
+    /// A silenced replica that votes again stops counting towards `f` in the same step, because the checkers run at
+    /// every step.
     pub fn readmit(&mut self, place: Place) {
         let process = self.nodes[place].process.as_ref();
         let speaks = process.is_some_and(|process| !process.replica.is_silent() && !process.is_being_readmitted());
@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    /// Ends the run if all is well, or if it should have been by now.
+    /// Ends the run if it has settled or its time is up.
     pub fn look_whether_settled(&mut self) {
         let Phase::Liveness(since) = self.phase else { return };
         let unsettled = self.unsettled();
@@ -36,16 +36,16 @@ impl World {
         }
     }
 
-    /// Is there a replica that needs more decisions to be readmitted? A liar may stay silent for ever, and what is asked for
-    /// beyond the goal would not be waited for and look lost.
+    /// Whether a replica needs more decisions to be readmitted. Liars do not count: one may stay silent for ever, and
+    /// requests beyond the goal are not waited for and would look lost.
     pub fn is_load_needed(&self) -> bool {
         let believed = (0..self.nodes.len()).filter(|place| self.is_honest(*place));
         let mut processes = believed.filter_map(|place| self.nodes[place].process.as_ref());
         self.goal.is_none() && processes.any(|process| process.replica.is_silent())
     }
 
-    /// Whoever is not where all should be. At first everything that correct clients asked for is to be ordered; where
-    /// that ends is the goal, which everybody must reach: liars may keep the group busy beyond it.
+    /// The participants that have not settled. First all requests of correct clients must be ordered. That point is the
+    /// goal, which all must reach; liars may keep the group busy beyond it.
     fn unsettled(&mut self) -> Vec<String> {
         let believed: Vec<Place> = (0..self.nodes.len()).filter(|place| self.is_honest(*place)).collect();
         let unsettled = match self.goal {
@@ -62,7 +62,7 @@ impl World {
         self.short_of(&believed, delivered, height)
     }
 
-    /// What is not ordered yet, and who cannot take part yet.
+    /// The requests that are not ordered yet, and the replicas that cannot take part yet.
     fn unordered(&self, believed: &[Place]) -> Vec<String> {
         let mut unsettled = Vec::new();
         for &place in believed {

@@ -1,4 +1,4 @@
-//! What happened, as one number that two runs of a seed must agree on, and as lines that a person can follow.
+//! The record of a run: a hash that two runs of a seed must agree on, with optional readable lines.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,7 +7,7 @@ use mod_smart::Time;
 
 use super::keys::checksum;
 
-/// The story of one run.
+/// The record of one run.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: u64,
@@ -17,19 +17,19 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Keeps the number alone.
+    /// Keeps only the hash.
     #[must_use]
     pub fn hashed() -> Self {
         Self::default()
     }
 
-    /// Keeps the last so many lines, too.
+    /// Keeps the hash and this many of the latest lines.
     #[must_use]
     pub fn written(lines_max: usize) -> Self {
         Self { lines: Some(VecDeque::new()), lines_max, ..Self::default() }
     }
 
-    /// Something happened. The words go into the number; the line is made only if lines are kept.
+    /// Records an event. The numbers go into the hash; the line is formatted only if lines are kept.
     pub fn note(&mut self, now: Time, words: [u64; 4], line: impl FnOnce() -> String) {
         self.events += 1;
         let mut bytes = [0; 40];
@@ -40,7 +40,7 @@ impl Trace {
         self.say(now, line);
     }
 
-    /// A remark for the reader alone.
+    /// Adds a line that does not affect the hash.
     pub fn say(&mut self, now: Time, line: impl FnOnce() -> String) {
         let Some(lines) = &mut self.lines else { return };
         if lines.len() == self.lines_max {
@@ -49,19 +49,19 @@ impl Trace {
         lines.push_back(format!("{:>10}  {}", Millis(now), line()));
     }
 
-    /// Are lines kept?
+    /// Whether lines are kept.
     #[must_use]
     pub const fn is_written(&self) -> bool {
         self.lines.is_some()
     }
 
-    /// The number.
+    /// The hash of all events so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How much happened.
+    /// The number of events so far.
     #[must_use]
     pub const fn events(&self) -> u64 {
         self.events

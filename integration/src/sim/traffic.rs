@@ -1,4 +1,4 @@
-//! Frames on their way between places, and what a node looks at before its replica hears one.
+//! Carries frames over the network to the checks that precede a replica.
 
 use blockcutter::Verification;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use super::queue::{Frame, Happening, Place};
 use super::world::World;
 
 impl World {
-    /// Something comes out of a link.
+    /// A frame arrives at the end of a link.
     pub fn arrive(&mut self, from: Place, to: Place, frame: Frame) {
         self.load.0 -= 1;
         self.load.1 -= frame.size();
@@ -24,7 +24,7 @@ impl World {
             return;
         }
         if node.is_paused {
-            // A socket holds so much, and then its sender's queue, and then nothing.
+            // The socket's buffer and the sender's queue are bounded; further frames are lost.
             if node.inbox.len() < INBOX_MAX {
                 node.inbox.push_back((from, frame));
             }
@@ -54,14 +54,14 @@ impl World {
         }
     }
 
-    /// What a node checks of a message before its replica hears it: bodies as if their clients had sent them.
+    /// Validates a message before the replica gets it. Bodies are checked as if their clients had sent them.
     fn is_passable(&mut self, place: Place, message: &Message) -> bool {
         let Message::Bodies(requests) = message else { return true };
         requests.iter().all(|request| self.may_hold(place, request))
     }
 
-    /// Does the configuration in force at this node permit the body? What names a later one than that is lost here: the node
-    /// program lets it wait, and who sends it must not rely on that.
+    /// Whether this node's current configuration permits the body. A body that names a later configuration is dropped
+    /// here. The product lets it wait, but a sender must not rely on that.
     fn may_hold(&mut self, place: Place, request: &Sealed<Request>) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
         let sequence = process.application.config().map_or(0, |config| config.sequence());
@@ -118,5 +118,5 @@ impl World {
     }
 }
 
-/// Frames that a node which does not run can be owed.
+/// Frames that are buffered for a node that is not running.
 const INBOX_MAX: usize = 4_000;

@@ -1,4 +1,4 @@
-//! One world: its state, its clock, and what happens next.
+//! The state of a simulated world, with its event loop.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,7 +24,6 @@ use super::plan::{Options, Plan};
 use super::queue::{Happening, Life, Place, Queue, SharedBlock};
 use super::trace::Trace;
 
-/// Everything there is.
 pub(crate) struct World {
     pub plan: Plan,
     pub now: Time,
@@ -53,28 +52,28 @@ pub(crate) struct World {
     pub trace: Trace,
     checkers: Vec<Box<dyn Checker>>,
     course: Option<Course>,
-    /// Requests of correct clients that nobody correct has executed, with what tells their bodies apart.
+    /// Requests of correct clients that no correct replica has executed, with the checksums of their bodies.
     pub outstanding: BTreeMap<RequestId, u64>,
-    /// Where everybody must come to: a decision and a height.
+    /// The decision and the height that all must reach.
     pub goal: Option<(InstanceId, u64)>,
     /// Frames under way, and their bytes.
     pub load: (usize, usize),
     pub violation: Option<Violation>,
 }
 
-/// The two halves of a run.
+/// The phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Anything may go wrong.
+    /// Faults are injected.
     Safety,
-    /// Nothing does any more, except that liars lie. Since this time.
+    /// Since this time no faults are injected; liars continue.
     Liveness(Time),
-    /// All is well.
+    /// The goal is reached.
     Settled,
 }
 
 impl World {
-    /// The world that a seed stands for.
+    /// The world of a seed.
     pub fn new(options: &Options) -> anyhow::Result<Self> {
         let mut random = Rng::with_seed(options.seed ^ 0x00b1_7e5a_dd1e_5eed);
         let plan = Plan::of(options, &mut random)?;
@@ -83,7 +82,7 @@ impl World {
         Ok(world)
     }
 
-    /// A planned world. What the plan leaves to chance comes from `random`.
+    /// The world of a plan. All further randomness comes from `random`.
     pub fn of(plan: Plan, mut random: Rng, lines: usize) -> anyhow::Result<Self> {
         let fork = |random: &mut Rng| Rng::with_seed(random.u64(..));
         let n = plan.view.n();
@@ -185,7 +184,7 @@ impl World {
         }
     }
 
-    /// Lives to the end: both phases have passed, or something was seen that must not be. A panic is such a thing.
+    /// Runs until both phases have passed or a property is violated. A panic is a violation.
     pub fn run(&mut self) {
         let lived = catch_unwind(AssertUnwindSafe(|| self.live()));
         if let Err(panic) = lived {
@@ -252,8 +251,8 @@ impl World {
         }
     }
 
-    /// Is this the running, unpaused process that something was planned for? What a paused one misses it makes up for when it
-    /// goes on.
+    /// Whether this incarnation of the process is running and not paused. A paused one catches up on missed events when
+    /// it resumes.
     pub fn is_alive(&self, place: Place, life: Life) -> bool {
         self.nodes[place].life == life && self.nodes[place].is_up()
     }
@@ -291,7 +290,6 @@ impl World {
         }
     }
 
-    /// What became of it.
     pub fn into_outcome(mut self) -> Outcome {
         self.counts.time = self.now.0;
         self.counts.events = self.trace.events();
@@ -301,13 +299,13 @@ impl World {
         Outcome { counts: self.counts, violation, hash, story, course: self.course }
     }
 
-    /// Who is neither a liar nor without a working memory.
+    /// Whether the node is no liar. It may have lost its disk.
     pub fn is_honest(&self, place: Place) -> bool {
         self.health[place] != Health::Liar
     }
 }
 
-/// Ten replicas under load, liars among them, come to a tenth of it.
+/// Ten replicas under load, liars among them, reach a tenth of this.
 const HAPPENINGS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// Nodes of a new group start within so many microseconds.

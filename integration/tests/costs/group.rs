@@ -1,4 +1,4 @@
-//! Four replicas that decide, without disk and network: what they say is handed over as bytes, what they write is encoded.
+//! Four replicas without disk or network. Their messages and records are still encoded, as in the product.
 
 use std::collections::VecDeque;
 use std::hint::black_box;

@@ -157,7 +157,8 @@ mod tests {
             let id = RequestId { client, session, sequence: mod_smart::Sequence(sequence) };
             Action::Answer(id, Digest([0; 32]), answer)
         };
-        let answers = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
+        let answers =
+            vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
         let mut actions = answers.clone();
         name_open_sessions(|_| SessionId(90), &mut actions);
         assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], answers].concat());

@@ -70,7 +70,7 @@ impl OwnRequests {
     }
 
     /// Adds orphans under this replica's name, and returns the new requests, to be sent to every replica. A client
-    /// gains no member's rights this way: every replica refuses a client's body that only members may submit.
+    /// gains no member's rights this way, because validation refuses a client's body that only members may submit.
     pub fn take_over(
         &mut self,
         group: GroupId,

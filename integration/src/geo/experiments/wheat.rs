@@ -1,4 +1,4 @@
-//! WHEAT against BFT-SMaRt, where lies are tolerated and where crashes are (thesis, table 5.8).
+//! WHEAT against BFT-SMaRt, under both fault models (thesis, table 5.8).
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! A client: it asks all replicas, and waits until enough of them have pushed the same block.
+//! A client that sends to all replicas, then waits until enough of them have pushed the same block.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,11 +13,11 @@ use super::frame::Push;
 use crate::geo::deployment::{Deployment, Pattern, Replies};
 use crate::geo::floor::Scale;
 
-/// What a client believes.
+/// When a client accepts a block as final.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     enough: Enough,
-    /// What BlockValidation wants beside it, in heads.
+    /// The number of signatures that BlockValidation also requires.
     signatures: usize,
 }
 
@@ -35,7 +35,7 @@ enum Enough {
 #[derive(Debug)]
 pub(super) struct Client {
     pub id: FrontendId,
-    /// Of its next request.
+    /// The number of its next request.
     pub sequence: Sequence,
     rule: Rule,
     replicas: usize,
@@ -105,7 +105,7 @@ impl Client {
         self.outstanding.len()
     }
 
-    /// A replica pushes a block. Gives how many envelopes of this client are answered by that.
+    /// Handles a pushed block. Returns how many of this client's envelopes it completes.
     pub fn on_push(&mut self, from: usize, push: Push, now: Time) -> usize {
         if self.next.is_some_and(|next| push.number < next) {
             return 0;

@@ -1,4 +1,4 @@
-//! A replica of the service: the core, its actions in order with barriers, and the block cutter.
+//! A laboratory node that runs the real core with the block cutter.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -27,10 +27,10 @@ pub(super) struct CoreNode {
     ordering: Ordering,
     ahead: Ahead,
     bodies: Bodies,
-    /// Who is told of blocks.
+    /// The clients to which blocks are pushed.
     clients: Vec<FrontendId>,
     cost: Cost,
-    /// What the replica says to itself.
+    /// Events that wait for the replica, its own messages among them.
     own: VecDeque<Event>,
     /// Batches that wait for the disk.
     waiting: VecDeque<Batch<Vec<Action>>>,
@@ -111,8 +111,8 @@ impl CoreNode {
                     let batches: Vec<DecidedBatch> = known.take(DECISIONS_SENT_MAX).collect();
                     self.send(Recipients::One(to), Message::Decisions(batches), effects);
                 }
-                // Clients of this world ask once and wait for blocks. Nothing is ever restarted, so records are only
-                // waited for; and nobody falls so far behind that it takes over a state.
+                // Clients here submit once and wait for blocks. No node restarts, so records only cost time, and none
+                // lags enough to need a state transfer.
                 Action::Answer(..)
                 | Action::Persist(_)
                 | Action::TakeCheckpoint { .. }
@@ -245,6 +245,6 @@ impl Node for CoreNode {
 /// A client that lacks a body asks within seconds.
 const BLOCKS_KEPT: usize = 4_096;
 
-/// Who lags by seconds finds here what it lacks.
+/// Enough for a replica that lags by seconds.
 const DECISIONS_KEPT: usize = 1_024;
 const DECISIONS_SENT_MAX: usize = 64;

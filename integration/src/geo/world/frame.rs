@@ -1,4 +1,4 @@
-//! What travels between places.
+//! The frames that travel between places.
 
 use std::rc::Rc;
 
@@ -7,7 +7,6 @@ use bytes::Bytes;
 use frontend_client::finality::Finality;
 use mod_smart::{Message, Request, Sealed};
 
-/// Something on its way.
 #[derive(Clone, Debug)]
 pub(super) enum Frame {
     /// A client asks a replica.

@@ -1,11 +1,10 @@
-//! What will happen, in the order of virtual time. What is due at one time happens in the order it was planned in.
+//! The event queue, ordered by virtual time. Events that are due at the same time keep their order of insertion.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use mod_smart::Time;
 
-/// The future.
 #[derive(Debug)]
 pub(super) struct Future<T> {
     planned: BinaryHeap<Reverse<Planned<T>>>,

@@ -1,4 +1,4 @@
-//! What a place that answers requests can do.
+//! The interface of a laboratory node.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use mod_smart::Time;
 use super::frame::Frame;
 use super::links::Place;
 
-/// A replica, of whichever make.
+/// A replica of either engine.
 pub(super) trait Node {
-    /// Something has come.
+    /// Handles a frame.
     fn receive(&mut self, now: Time, from: Place, frame: Frame, effects: &mut Vec<Effect>);
 
-    /// What was to be made durable is.
+    /// The requested sync has completed.
     fn synced(&mut self, now: Time, effects: &mut Vec<Effect>);
 
     /// When it wants to be woken.
     fn deadline(&self) -> Option<Time>;
 
-    /// That time has come.
+    /// The deadline has come.
     fn wake(&mut self, now: Time, effects: &mut Vec<Effect>);
 
-    /// What must not happen in a world without faults, and did.
+    /// Something that happened although it is impossible without faults.
     fn complaint(&self) -> Option<String>;
 }
 
-/// What a node wants to be done, in order.
+/// What a node asks the world to do, in order.
 #[derive(Debug)]
 pub(super) enum Effect {
     Send(Place, Frame),
     /// It has worked for so long; what follows leaves afterwards.
     Worked(Duration),
-    /// It wants to hear of it when what it has written is durable.
+    /// It waits for a sync, which ends with [`Node::synced`].
     Sync,
 }

@@ -1,4 +1,4 @@
-//! What a world is made of, before it begins.
+//! The parameters of a laboratory world.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use crate::geo::matrix::{Matrix, Site};
 /// A group, its clients, and what lies between them.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How far sites are.
+    /// The round trips between sites.
     pub matrix: Matrix,
-    /// The group.
+    /// The placement of the replicas.
     pub deployment: Deployment,
     /// The site of each client.
     pub clients: Vec<Site>,
-    /// When they ask.
+    /// When the clients send requests.
     pub load: Load,
     /// Bytes of an envelope, beside its headers.
     pub envelope_bytes: usize,
@@ -22,23 +22,23 @@ pub struct Setup {
     pub block_envelopes: u32,
     /// Instances that may be open at once.
     pub window: u64,
-    /// Who sends the envelopes of a block to a client.
+    /// Which replicas send a block's envelopes to a client.
     pub bodies: Bodies,
-    /// What stands for a replica.
+    /// How replicas are modelled.
     pub engine: Engine,
-    /// What the network is like.
+    /// Jitter, loss and bandwidth.
     pub weather: Weather,
-    /// What work costs.
+    /// Processor and disk times.
     pub cost: Cost,
     /// What is asked before this time is not measured.
     pub warm_up: Duration,
     /// Nothing is asked after this time.
     pub lasts: Duration,
-    /// All chance comes from here.
+    /// The source of all randomness.
     pub seed: u64,
 }
 
-/// When clients ask.
+/// When clients send requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Load {
     /// Each client asks once in such a time, and they take turns at equal distances.
@@ -49,7 +49,7 @@ pub enum Load {
     Open(f64),
 }
 
-/// Who sends the envelopes of a block to a client.
+/// Which replicas send a block's envelopes to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Bodies {
     /// Every replica, as in the thesis.
@@ -60,7 +60,7 @@ pub enum Bodies {
     Embedded,
 }
 
-/// What stands for a replica.
+/// How replicas are modelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// The core and the block cutter of the service.
@@ -87,7 +87,7 @@ pub struct Weather {
 pub struct Cost {
     /// To read or to send a message.
     pub message: Duration,
-    /// To sign.
+    /// To make one signature.
     pub sign: Duration,
     /// To check a signature.
     pub verify: Duration,
@@ -142,5 +142,5 @@ impl Setup {
 /// Longer than any request takes, so that none meets another.
 const TURN: Duration = Duration::from_millis(1_500);
 
-/// Until then replicas hear of each other.
+/// The time that replicas get to exchange their status.
 const WARM_UP: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
-//! A counter of messages: what a replica does for one request in a pattern, and nothing else.
+//! A node that only counts messages, for patterns that the service does not implement.
 //!
-//! It stands for what the service does not have: patterns that are measured here and not used, and quorums that need not
-//! meet. Each request is by itself, so there is no window to wait for.
+//! It also models quorums that need not intersect. Each request is handled by itself, so there is no window to wait
+//! for.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! A deployment as the core knows it.
+//! Translates a deployment into the core's types.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) fn view_of(deployment: &Deployment) -> anyhow::Result<View> {
     })
 }
 
-/// The limits of a replica in a laboratory: no patience runs out, since nobody fails, and a batch takes all that waits.
+/// The limits of a laboratory replica: no timeout fires, since no node fails, and a batch takes all pending requests.
 pub(super) fn limits_of(setup: &Setup) -> Limits {
     Limits {
         tentative: setup.deployment.pattern == Pattern::Tentative,

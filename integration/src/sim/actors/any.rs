@@ -1,6 +1,6 @@
-//! *Attack.* All of them: for some time one liar, then another, as the seed has it.
+//! *Attack.* All of them: it switches between the other strategies at random.
 //!
-//! *Answer.* Safety does not rest on a liar's being consistent in its lies.
+//! *Defence.* Safety does not depend on a liar's following one strategy.
 
 use mod_smart::{Message, ReplicaId, Time};
 

@@ -1,8 +1,9 @@
-//! *Attack.* Asks for the same again and again, as fast as its line carries it: bodies that it has, batches, decisions from each
-//! instance on, chunks of states, what waits, and what it says that it missed. A question is some bytes long, an answer may be megabytes.
+//! *Attack.* Amplification: it repeats requests as fast as its link allows, for bodies that it has, batches, decisions
+//! from each instance on, chunks of states, pending requests and messages that it claims to have missed. A request has
+//! a few bytes, an answer may have megabytes.
 //!
-//! *Answer.* What a replica gives away has budgets, for each other one and fetch interval (`mod_smart::limits`). The checker
-//! *amplification* looks at what is sent in the end, whether there is a budget for it or not.
+//! *Defence.* A replica has budgets for what it serves, per peer and fetch interval (`mod_smart::limits`). The checker
+//! *amplification* bounds all traffic, whether or not a budget covers it.
 
 use mod_smart::message::{Propose, Status};
 use mod_smart::{Digest, InstanceId, Message, Regency, ReplicaId};

@@ -1,9 +1,9 @@
-//! *Attack.* Asks for cuts that are not due: of the open block, of later ones, of none that can be, again and again, in
+//! *Attack.* Asks for cuts that are not due: of the open block, of later ones and of impossible ones, repeatedly, in
 //! session after session, under the names of all liars.
 //!
-//! *Answer.* A cut needs `f + 1` distinct replicas that ask for the number that is open, so liars alone never cause one; other
-//! numbers are dropped. Sessions and windows of a client are bounded, and one client fills its own share of a batch and of
-//! the queues only.
+//! *Defence.* A cut needs `f + 1` distinct replicas that ask for the open block's number, so liars alone never cause
+//! one; other numbers are dropped. A client's sessions and windows are bounded, and it fills only its own share of a
+//! batch and of the queues.
 
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ struct EarlyCutter {
     asked: u32,
 }
 
-/// Then it has made its point: what never ends would keep a world from coming to rest.
+/// It stops after this many, or the world would never settle.
 const ASKED_MAX: u32 = 300;
 
 pub(crate) fn make(seed: u64) -> Box<dyn Actor> {

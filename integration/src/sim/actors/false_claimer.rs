@@ -1,9 +1,10 @@
-//! *Attack.* Statements of standing that are not true: regencies, instances and wishes far away, decision times that would
-//! stretch every timeout or shrink it to nothing, "I wait for the SYNC" to be sent it again and again, "I am silent" to have
-//! the group change its leader for a readmission that nobody needs.
+//! *Attack.* Sends false STATUS messages: distant regencies, instances and wanted regencies; decision times that would
+//! stretch every timeout or shrink it to nothing; a claim to wait for the SYNC, to have it sent repeatedly; a claim to
+//! be silent, to force a leader change for a needless readmission.
 //!
-//! *Answer.* No claim of one replica moves anything: regencies need a SYNC, wishes count as one head, deliveries come with
-//! proofs, the `f + 1`-th smallest decision time counts, a readmission is granted once in a long interval.
+//! *Defence.* No claim of a single replica has an effect: a regency needs a SYNC, a wanted regency counts as one
+//! replica, deliveries come with proofs, the `f + 1`-th smallest decision time is used, and a readmission is granted
+//! once in a long interval.
 
 use mod_smart::message::Status;
 use mod_smart::{InstanceId, Message, Regency, ReplicaId};
@@ -43,14 +44,14 @@ impl Actor for FalseClaimer {
         {
             let claim = invent(status, hand);
             hand.send(to, Message::Status(claim));
-            // Asking is claiming, too: "I stand at the beginning", "I have everything but this".
+            // A fetch request is also a claim: to have nothing, or to have everything but this.
             let from = InstanceId(hand.random.u64(..=status.delivered.0.saturating_add(3)));
             hand.send(to, Message::FetchDecisions(from));
         }
     }
 }
 
-/// A statement in which one or two things are not so.
+/// A status with one or two false fields.
 fn invent(mut status: Status, hand: &mut Hand<'_>) -> Status {
     for _ in 0..hand.random.u8(1..=2) {
         let far = hand.random.choice([0, 1, 2, 40, 1 << 40, u64::MAX]).unwrap_or_default();

@@ -1,12 +1,13 @@
-//! *Attack.* Writes what others should have signed: garbage, bent bytes, votes in another's name, signatures used again for
-//! another kind, epoch or instance, certificates and proofs filled up with repeated or foreign signatures, STOPDATA with such
-//! certificates inside, SYNCs of one replica's STOPDATA or of another regency's, requests of clients that never asked.
+//! *Attack.* Forges what others should have signed: garbage, altered bytes, votes in another's name, signatures reused
+//! for another kind, epoch or instance, certificates and proofs padded with repeated or foreign signatures, STOPDATA
+//! that contain such certificates, SYNCs made of one replica's STOPDATA or of another regency's, and requests that
+//! clients never sent.
 //!
 //! *Known as* holes 4 (certificates verified without instance, group, epoch or message type), 5 (an epoch in a collect
 //! that is not bounded by the regency being left) and 2 (support counted over messages instead of replicas).
 //!
-//! *Answer.* All of it is refused at the door: bytes become messages only through one decoder that knows every limit and
-//! checks every signature against a preimage that names group, kind, instance, epoch and digest.
+//! *Defence.* One decoder turns bytes into messages. It enforces every limit, and verifies every signature over a
+//! preimage that names group, kind, instance, epoch and digest.
 
 use bytes::Bytes;
 use mod_smart::certificate::{Vote, VoteKind};
@@ -24,7 +25,7 @@ use crate::sim::actor::{Actor, Hand};
 #[derive(Debug, Default)]
 struct Forger {
     memory: Memory,
-    /// Something real, to be bent.
+    /// A real message, to be altered.
     sample: Option<Bytes>,
 }
 
@@ -76,7 +77,7 @@ impl Actor for Forger {
 }
 
 impl Forger {
-    /// One of the newest votes heard, and who was heard to cast it.
+    /// One of the newest votes received, with its known signers.
     fn heard(&self, hand: &mut Hand<'_>) -> Option<(Vote, Signatures)> {
         let recent: Vec<_> = self.memory.votes().rev().take(16).map(|(vote, s)| (vote, s.clone())).collect();
         hand.random.choice(recent)

@@ -1,8 +1,8 @@
-//! *Attack.* Speaks before it can know: ACCEPT without a certificate, votes for batches that nobody proposed, votes and
-//! proposals for instances and epochs that have not begun, two votes at once.
+//! *Attack.* Votes prematurely: ACCEPT without a certificate, votes for batches that were not proposed, votes and
+//! proposals for instances and epochs that have not begun, and two votes at once.
 //!
-//! *Answer.* A vote is one signature towards a quorum and nothing more, and the first of a kind stands. What comes early waits
-//! in a few slots of its sender; a proposal counts from the leader of its epoch only.
+//! *Defence.* A vote is only one signature towards a quorum, and only the first of its kind counts. Early messages wait
+//! in a few slots per sender. A proposal counts only from the leader of its epoch.
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
@@ -39,7 +39,7 @@ impl Actor for Hasty {
     }
 
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        // Agrees with whoever votes, before its own honest replica has an opinion, and with the opposite as well.
+        // Echoes every vote before its honest replica has voted, and votes for the opposite as well.
         if let Message::Vote(signed) = message
             && hand.random.u8(..3) == 0
         {

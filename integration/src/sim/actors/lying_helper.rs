@@ -1,12 +1,12 @@
-//! *Attack.* Answers whoever lags with something else: bent chunks of a state, other batches than those asked for, bodies of
-//! other requests, decisions with other requests or gaps, a stable checkpoint that nobody signed, a probe's answer that
-//! denies what was voted.
+//! *Attack.* Gives false answers to lagging replicas: altered chunks of a state, other batches or bodies than those
+//! requested, decisions with other requests or with gaps, an unsigned stable checkpoint, a probe reply that denies
+//! votes.
 //!
 //! *Known as* hole 7: state transfer that takes the leader or the regency from one reply.
 //!
-//! *Answer.* Everything a helper gives is checked against a digest or a proof that a quorum signed: chunks against the
-//! manifest, a manifest against the certificate, a batch against its digest, decisions against their ACCEPTs. A lie costs a
-//! retry with somebody else. A probe believes the furthest proven standing of a quorum.
+//! *Defence.* Every answer is verified against a digest or proof that a quorum signed: chunks against the manifest, a
+//! manifest against the certificate, a batch against its digest, decisions against their ACCEPTs. A false answer costs
+//! a retry with another replica. A probe uses the furthest proven state among a quorum's replies.
 
 use bytes::Bytes;
 use mod_smart::message::{DecidedBatch, ProbeReply};
@@ -65,7 +65,7 @@ impl Actor for LyingHelper {
 
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
         self.memory.receive(message);
-        // Whoever asks hears of checkpoints that are not stable, by the signatures of those who are not enough.
+        // Answers a fetch with a checkpoint that has too few signatures to be stable.
         if matches!(message, Message::FetchDecisions(_) | Message::FetchChunk(..) | Message::Probe(_))
             && let Some((vote, signatures)) = self.memory.checkpoints().next_back()
             && let Some(checkpoint) = forge::stable(vote, signatures)
@@ -77,7 +77,7 @@ impl Actor for LyingHelper {
     }
 }
 
-/// One byte is not what it was.
+/// Changes one byte.
 fn bend(chunk: &Bytes, hand: &mut Hand<'_>) -> Bytes {
     let mut bytes = chunk.to_vec();
     if !bytes.is_empty() {

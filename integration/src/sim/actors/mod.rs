@@ -1,7 +1,6 @@
-//! The liars of the simulated world, one file each. A file says what the attack is, where it was described, and what the
-//! protocol answers.
+//! The liars, one per file. Each file describes the attack, its source and the protocol's defence.
 //!
-//! Liars work together: each holds the keys of all, and [`sides`] lets them tell the same two stories without a word.
+//! Liars collude: each holds the keys of all, and `tools::sides` lets them equivocate alike without communicating.
 
 mod any;
 mod asker;

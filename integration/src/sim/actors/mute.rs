@@ -1,15 +1,15 @@
-//! *Attack.* Silence: always from some moment on, only while leading, towards some replicas, in turns, or in everything
-//! that helps others.
+//! *Attack.* Omits messages: all from some time on, only while leading, towards some replicas, periodically, or all
+//! answers to fetches.
 //!
-//! *Answer.* Nothing waits for more than `n - f` replicas. A leader that is silent while requests wait is stopped after
-//! twice the request timeout; what one helper does not answer is asked of the next one.
+//! *Defence.* Nothing waits for more than `n - f` replicas. A leader that is silent while requests wait is stopped
+//! after twice the request timeout. An unanswered fetch goes to the next replica.
 
 use mod_smart::{Message, ReplicaId, Time};
 
 use super::tools::sides::{Side, side};
 use crate::sim::actor::{Actor, BlockPush, Hand};
 
-/// What it keeps to itself.
+/// Which messages it omits.
 #[derive(Clone, Copy, Debug)]
 enum Silence {
     /// Everything from this time on.

@@ -1,4 +1,4 @@
-//! Tells no lie: a world in which every liar is one of these must behave like one without liars.
+//! The control: an actor that changes nothing. A world with only such liars must behave like one without liars.
 
 use mod_smart::{Message, ReplicaId};
 

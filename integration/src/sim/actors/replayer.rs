@@ -1,8 +1,8 @@
-//! *Attack.* Keeps everything it ever said or heard, and says it again later: to others, in later regencies, in any order,
-//! much delayed, and old proposals under a new epoch.
+//! *Attack.* Replays what it sent or received: to other replicas, in later regencies, in any order, much delayed, and
+//! old proposals under a new epoch.
 //!
-//! *Answer.* Whatever a message says is tied to its instance, epoch, regency and sender under a signature, or asks for
-//! something that may be asked twice. What was counted is not counted again; what is past is not looked at.
+//! *Defence.* A message is either bound to its instance, epoch, regency and sender by a signature, or is an idempotent
+//! request. Nothing is counted twice, and outdated messages are ignored.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The liars themselves, without a world: they know each other by name, and no key but their own.
+//! Tests the liars without a world: their names are unique, and they hold only the coalition's keys.
 
 use std::collections::BTreeSet;
 
@@ -103,7 +103,7 @@ fn live(actor: &mut dyn Actor, seed: u64) -> Vec<(ReplicaId, Bytes)> {
     sent.into_iter().filter_map(bytes).collect()
 }
 
-/// What gets through the door of a correct replica.
+/// The messages that a correct replica can decode and verify.
 fn opened(sent: Vec<(ReplicaId, Bytes)>) -> Vec<(ReplicaId, Message)> {
     let view = view();
     let open = |bytes: Bytes| Sealed::<Message>::open(bytes, ReplicaId(1), &view, &Keys).ok();
@@ -131,7 +131,7 @@ fn liars_live_alike_from_the_same_seed() {
     }
 }
 
-/// The liars and whom they heard are no quorum, so nothing that needs one gets through the door.
+/// The liars and the replicas whose votes they received are no quorum, so nothing that needs one verifies.
 #[test]
 fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given() {
     let honest: Vec<Message> = view().replicas().filter(|replica| !LIARS.contains(replica)).flat_map(speech).collect();

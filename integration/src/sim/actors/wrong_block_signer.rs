@@ -1,8 +1,9 @@
-//! *Attack.* Orders honestly and lies to the frontends: other headers under a good signature, other contents under the good
-//! header, signatures that are none, signatures over other metadata, blocks of other numbers; all liars sign the same lie.
+//! *Attack.* Orders honestly but pushes false blocks: other headers under a valid signature, other contents under the
+//! right header, invalid signatures, signatures over other metadata, blocks of other numbers. All liars sign the same
+//! false block.
 //!
-//! *Answer.* A frontend serves a block when signatures of a quorum over one header verify; liars are fewer. Contents are
-//! checked against the header's data hash before they count as the block; a missing body is asked of another replica.
+//! *Defence.* A frontend serves a block when a quorum's signatures over one header verify, and liars are fewer.
+//! Contents are checked against the header's data hash; a missing body is fetched from another replica.
 
 use bytes::Bytes;
 use mod_smart::{Message, ReplicaId, Signature};

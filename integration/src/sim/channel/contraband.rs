@@ -1,4 +1,4 @@
-//! What no correct replica may help to order, by kind.
+//! Bodies that no correct replica may help to order.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub enum Contraband {
     ConfigWithOthers,
     /// A configuration that is not what its update leads to.
     AlteredConfig,
-    /// An envelope in another spelling than the one that peers make of it.
+    /// An envelope whose encoding differs from the one that peers produce.
     NotCanonical,
     /// An envelope of another channel.
     OtherChannel,
@@ -35,7 +35,7 @@ pub enum Contraband {
 }
 
 impl Contraband {
-    /// Every kind.
+    /// Every kind, in the order of declaration.
     pub const ALL: [Self; 8] = [
         Self::UnauthorisedConfig,
         Self::ConfigWithOthers,
@@ -47,7 +47,7 @@ impl Contraband {
         Self::StaleConfig,
     ];
 
-    /// In words.
+    /// The name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! The channel that the simulated service orders: a real genesis block with small blocks, and envelopes for it.
+//! Builds the simulated channel from a real genesis block, with a small batch size.
 
 use std::cell::RefCell;
 
@@ -24,7 +24,7 @@ pub fn channel() -> ChannelId {
 /// The ordering application of this view with the channel open, whose blocks are small.
 ///
 /// # Errors
-/// The block in the repository is not the one this was written for.
+/// The genesis block in the test data has an unexpected structure.
 pub fn opened(view: &View, writers: Writers) -> anyhow::Result<Ordering> {
     opened_with(view, writers, &SMALL_BLOCKS)
 }
@@ -32,15 +32,15 @@ pub fn opened(view: &View, writers: Writers) -> anyhow::Result<Ordering> {
 /// The first block of that channel.
 ///
 /// # Errors
-/// The block in the repository is not the one this was written for.
+/// The genesis block in the test data has an unexpected structure.
 pub fn first_block(writers: Writers) -> anyhow::Result<Bytes> {
     genesis_block(writers, &SMALL_BLOCKS)
 }
 
-/// The same with blocks of this size.
+/// Like [`opened`], with blocks of this size.
 ///
 /// # Errors
-/// The block in the repository is not the one this was written for.
+/// The genesis block in the test data has an unexpected structure.
 pub fn opened_with(view: &View, writers: Writers, size: &BatchSize) -> anyhow::Result<Ordering> {
     thread_local! {
         /// Reading a channel's configuration takes longer than all else before a world begins.
@@ -63,7 +63,7 @@ pub fn opened_with(view: &View, writers: Writers, size: &BatchSize) -> anyhow::R
     Ok(ordering)
 }
 
-/// Whom the policies of the channel ask for.
+/// Whose signatures the channel's policies require.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writers {
     /// Nobody: every envelope may be ordered, and every update made. Only blocks need signatures.

@@ -1,7 +1,7 @@
-//! Members of the simulated channel, and what they sign.
+//! The signing identities of the simulated channel.
 //!
-//! Their keys are real, so the rules of the channel judge them as they would outside. Signatures have no chance in them (RFC
-//! 6979), and what every world needs is signed once in a thread.
+//! Their keys are real, so the channel's rules validate them as in production. Signatures are deterministic (RFC 6979),
+//! and the envelopes that every world needs are signed once per thread.
 
 use std::cell::RefCell;
 
@@ -17,7 +17,7 @@ use p256::pkcs8::DecodePrivateKey as _;
 
 use super::genesis::{CHANNEL, payload};
 
-/// Somebody who signs.
+/// An identity with its private key.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     creator: Bytes,
@@ -35,7 +35,7 @@ impl Member {
         Self::new("Org1MSP", USER.0, USER.1)
     }
 
-    /// An orderer: may write, and stands for whoever wraps an update.
+    /// An orderer: may write, and wraps configuration updates.
     pub fn orderer() -> anyhow::Result<Self> {
         Self::new("OrdererMSP", ORDERER.0, ORDERER.1)
     }
@@ -44,7 +44,7 @@ impl Member {
         Ok(Certificate::from_pem(ORDERER.0)?.public_key().clone())
     }
 
-    /// Who may change the orderer's part of the configuration.
+    /// An administrator: may change the orderer's part of the configuration.
     pub fn administrator() -> anyhow::Result<Self> {
         Self::new("OrdererMSP", ADMINISTRATOR.0, ADMINISTRATOR.1)
     }
@@ -74,7 +74,7 @@ impl EnvelopeSigner for Member {
 /// The envelope of this number, signed by a member.
 ///
 /// # Errors
-/// The keys in the repository are not what they were.
+/// The keys in the test data cannot be parsed.
 pub(crate) fn signed_envelope(number: u64) -> anyhow::Result<Bytes> {
     thread_local! {
         static STOCK: RefCell<(Option<Member>, Vec<Bytes>)> = const { RefCell::new((None, Vec::new())) };

@@ -1,4 +1,4 @@
-//! Updates of the simulated channel's configuration: how many envelopes make a block.
+//! Configuration updates that change the number of envelopes in a block.
 
 use anyhow::Context as _;
 use bytes::Bytes;

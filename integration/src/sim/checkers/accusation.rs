@@ -1,4 +1,4 @@
-//! Nobody correct is accused: what is reported as misbehaviour is what no correct replica does.
+//! No correct replica is reported for misbehaviour.
 
 use mod_smart::surface::MisbehaviourKind;
 

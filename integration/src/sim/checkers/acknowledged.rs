@@ -1,7 +1,7 @@
-//! What `f + 1` replicas said they hold is ordered, whatever happened in between.
+//! A request that `f + 1` replicas acknowledged is eventually ordered, whatever faults occur.
 //!
-//! Nothing is excused. Where a client was forgotten, because more of them were served than replicas remember, its requests come in
-//! the name of the replicas that held them: then the body counts.
+//! There is no exception. The requests of a client that was evicted, because there were more clients than replicas
+//! remember, are ordered under the names of the replicas that held them; they are then recognised by their bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
 

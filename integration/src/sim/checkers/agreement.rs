@@ -1,4 +1,4 @@
-//! No two correct replicas are given different decisions for one instance, or have different states after one.
+//! No two correct replicas deliver different decisions for an instance, or have different states after it.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! Nobody gets much out of a correct replica by asking for little: what it sends to another one is bounded by a constant rate
-//! and a multiple of what that one sent.
+//! No amplification: what a correct replica sends to a peer is bounded by a constant rate plus a multiple of what the
+//! peer sent.
 //!
-//! For bodies, batches, chunks and a SYNC the rate is what the budgets of `mod_smart::limits` come to, whatever is asked. They are
-//! made for the sizes of the product, far above what a simulated world holds. All else that is said in a group has a rate of its
-//! own, for worlds of this size.
+//! For bodies, batches, chunks and a SYNC, the rate follows from the budgets of `mod_smart::limits`. These suit the
+//! product's sizes, far above those of a simulated world. All other messages have a separate rate for worlds of this
+//! size.
 //!
-//! Processor time is counted in the same way. Virtual time knows of none, so each message is given a price.
+//! Processor time is bounded in the same way. Virtual time has none, so each message is given a price.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::sim::node::perform::DECISIONS_SERVED_BYTES;
 #[derive(Default)]
 pub(super) struct Amplification(BTreeMap<(ReplicaId, ReplicaId), Span>);
 
-/// What one replica said to another, and heard from it, since when.
+/// The traffic between two replicas in both directions since a point in time.
 #[derive(Default)]
 struct Span {
     since: Time,
@@ -100,7 +100,7 @@ const WORK_MAX: Duration = Duration::from_millis(50);
 
 const SPAN: Duration = Duration::from_secs(1);
 
-/// So many fetch intervals can a second touch: none is shorter than 80 ms here.
+/// The most fetch intervals that one second overlaps: none is shorter than 80 ms here.
 const INTERVALS: usize = 14;
 
 const GIVEN_MAX: usize = INTERVALS * (BODIES_SERVED_BYTES_MAX + CHUNKS_SERVED_MAX as usize * STATE_CHUNK_BYTES);

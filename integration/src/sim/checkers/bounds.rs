@@ -1,4 +1,4 @@
-//! Everything stays within its bounds, and no replica is busy with itself.
+//! Queues stay within their bounds, and no replica is in a livelock.
 
 use std::collections::BTreeMap;
 

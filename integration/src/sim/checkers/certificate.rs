@@ -1,6 +1,8 @@
-//! Every decision has a proof that verifies, and of which every vote that is not a liar's was really cast; every certified
-//! block has a quorum of signers, one of them correct at least. Where replicas only crash nobody sends a WRITE, and one signer
-//! of a block is enough. No checkpoint passes as stable that only liars have voted for.
+//! Proofs and certificates rest on votes that were really cast.
+//!
+//! Every decision has a proof that verifies, and each honest vote in it was cast. Every certified block has a quorum of
+//! signers, at least one of them correct. Under the crash fault model no WRITE is sent, and one signer of a block is
+//! enough. No checkpoint becomes stable by the votes of liars alone.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +14,7 @@ use crate::sim::keys::Keys;
 
 #[derive(Default)]
 pub(super) struct Certificate {
-    /// What replicas that are no liars have voted. A proof that says more is made of something else, however good its
-    /// signatures look to whoever verifies them.
+    /// The votes of honest replicas. A proof with other votes of theirs is forged, even if its signatures verify.
     cast: BTreeSet<(ReplicaId, Vote)>,
     /// The states that they have voted for.
     states: BTreeSet<(InstanceId, Digest)>,

@@ -1,7 +1,7 @@
-//! Whichever STOPDATA a new regency begins with, it goes on with what was decided.
+//! A new regency preserves every decision, whichever STOPDATA it starts from.
 //!
-//! Its leader waits for `n - f` of them, and chance or a liar says which. So the selection is made from every set that could
-//! have come together, and compared with what anybody can prove to be decided in an earlier epoch, whenever that came out.
+//! Its leader waits for `n - f` of them, and timing or a liar determines which. So the selection is run on every
+//! possible set, and compared with every decision of an earlier epoch that can be proven at any time.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::sim::keys::Keys;
 
 pub(super) struct Collects {
     provable: Provable,
-    /// Every STOPDATA of each regency; a replica may have said several, and each may be the one that arrives.
+    /// Every STOPDATA of each regency. A replica may have sent several, and any of them may arrive.
     signed: BTreeMap<Regency, Vec<SignedStopData>>,
     random: Rng,
 }
@@ -132,5 +132,5 @@ impl Checker for Collects {
 /// More sets than ten replicas have that each say one thing. Of more, so many are looked at.
 const SETS_MAX: u64 = 200;
 
-/// STOPDATA that are remembered of one replica for one regency: liars say whatever they like.
+/// STOPDATA that are kept per replica and regency: liars can send any number.
 const STATEMENTS_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! Nothing leaves a replica before it is durable, and no restart makes a replica go back on its word.
+//! A replica sends nothing before its records are durable, and never contradicts itself after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) struct Durability {
     ordered: BTreeSet<RequestId>,
 }
 
-/// What one replica has written and said.
+/// What one replica has persisted and sent.
 #[derive(Default)]
 struct Word {
     votes_durable: BTreeSet<Vote>,
@@ -91,7 +91,7 @@ impl Word {
         }
     }
 
-    /// Its word still counts, but nothing of it is on its disk.
+    /// Its earlier messages still bind it, but none of their records is on its disk.
     fn on_lost(&mut self) {
         let Self { votes_sent, proposals_sent, checkpoints_sent, left_for, .. } = std::mem::take(self);
         *self = Self { votes_sent, proposals_sent, checkpoints_sent, left_for, ..Self::default() };
@@ -111,7 +111,7 @@ impl Word {
                 }
                 Ok(())
             }
-            // Who is in a regency wants it, whether it asked for it or was shown that it began.
+            // A replica in a regency supports it, whether it asked for it or was shown that it began.
             Message::Stop(regency) if *regency > self.stopped.max(self.entered) => {
                 Err(format!("sends STOP for regency {regency}, which is not durable"))
             }

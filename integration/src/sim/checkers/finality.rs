@@ -1,7 +1,7 @@
-//! A block that could be shown to a peer with the signatures of a quorum is on the chain.
+//! Every block that could be shown to a peer with a quorum's signatures is on the chain.
 //!
-//! A peer sees what a signature covers: the header and the metadata value. It sees neither who is sure nor the regency, and
-//! a lying frontend can carry to it whatever was ever signed. Liars sign everything.
+//! A peer sees only what a signature covers: the header and the metadata value. It sees neither finality nor regency,
+//! and a malicious frontend can pass it anything that was ever signed. Liars sign everything.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! There is one chain of blocks, every block names the one before it, and what frontends certify is on it.
+//! All cut or certified blocks lie on one hash chain.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,8 @@ impl Checker for HashChain {
                 match self.chain.get(&number) {
                     Some((hash, _)) if *hash == push.header.hash() => {}
                     Some(_) => return Err(format!("frontend {frontend} certified a false block {number}")),
-                    // Final before anybody heard of the decision. What is cut later has to be this.
+                    // The block is final before any replica has delivered it. The block that is cut later must equal
+                    // it.
                     None if pushes.iter().any(|(_, push)| push.finality != Finality::Decided) => {
                         let first = pushes.first().map_or(ReplicaId(0), |(replica, _)| *replica);
                         self.chain.insert(number, (push.header.hash(), first));

@@ -1,4 +1,4 @@
-//! Once faults have ended, everybody correct comes to the same place, with everything ordered, in bounded time.
+//! After the faults end, all correct participants reach the same state in bounded time, with every request ordered.
 
 use super::{Checker, Observation, Scene};
 

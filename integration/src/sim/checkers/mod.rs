@@ -1,7 +1,7 @@
-//! What must never be seen in a run, one property to a file.
+//! The properties that every run must satisfy, one per file.
 //!
-//! The world tells every checker what happens; a checker remembers what it needs and names what is wrong the moment it
-//! is. Nothing here looks inside a replica, but for its own statement of its invariants.
+//! The world reports every observation to every checker. A checker keeps what it needs and reports a violation as soon
+//! as it occurs. No checker inspects a replica's state, apart from calling its own check of invariants.
 
 mod accusation;
 mod acknowledged;
@@ -34,30 +34,30 @@ use mod_smart::{
 
 use super::actor::BlockPush;
 
-/// How far a replica may be believed.
+/// Whether a replica is correct, or in which way it is faulty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {
-    /// It follows the protocol and its disk keeps its word.
+    /// It follows the protocol, and its disk keeps all synced data.
     #[default]
     Correct,
-    /// It lies on purpose.
+    /// It is Byzantine.
     Liar,
-    /// It knows that its disk lost something it had synced, and is silent until it may speak again.
+    /// It has detected that its disk lost synced data, and does not vote until it is readmitted.
     Silenced,
-    /// Its disk lost something it had synced, and it cannot know.
+    /// Its disk lost synced data, and it cannot detect that.
     Amnesiac,
 }
 
-/// Among whom something was seen, and when.
+/// The context of an observation.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
-    /// The members.
+    /// The members of the group with their weights.
     pub view: &'a View,
     /// How many instances may be open at once.
     pub window: u64,
-    /// The time.
+    /// The current virtual time.
     pub now: Time,
-    /// How far each replica may be believed.
+    /// The health of each replica, by its index.
     pub health: &'a [Health],
 }
 
@@ -69,7 +69,7 @@ impl Scene<'_> {
     }
 }
 
-/// Something that can be seen from outside. Of what liars say, only what others could use is shown.
+/// An externally visible event. Of the liars' messages, only those that others could use are reported.
 #[derive(Debug)]
 pub enum Observation<'a> {
     /// A client asks for this to be ordered.
@@ -104,25 +104,25 @@ pub enum Observation<'a> {
     Lost(ReplicaId),
     /// The state of a replica after an instance.
     State(ReplicaId, InstanceId, Digest),
-    /// A replica has heard something and done what follows from it.
+    /// A replica has handled an event.
     Stepped(ReplicaId, &'a Replica),
-    /// A replica accuses another, or itself.
+    /// A replica reports misbehaviour of another, or of itself.
     Reported(ReplicaId, Misbehaviour),
     /// How full the world is: frames under way and their bytes.
     Load(usize, usize),
-    /// The end of the liveness phase. Whoever is not where all should be is named.
+    /// The end of the liveness phase, with a description of each participant that has not settled.
     Ended(&'a [String]),
 }
 
 /// A property of every run.
 pub trait Checker {
-    /// Its name, as it stands in failures.
+    /// The name under which violations are reported.
     fn name(&self) -> &'static str;
 
-    /// Looks at what happened.
+    /// Checks one observation.
     ///
     /// # Errors
-    /// What must not have been seen.
+    /// A description of the violation.
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String>;
 }
 
@@ -149,7 +149,7 @@ pub fn all(config: Arc<ChannelConfig>, random: Rng) -> Vec<Box<dyn Checker>> {
     ]
 }
 
-/// What must hold and did not.
+/// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Name of the property.

@@ -1,7 +1,7 @@
-//! What stands in a block was permitted by the configuration below it: every envelope signed by a writer, every
-//! configuration what its update leads to.
+//! Every block's content is permitted by the configuration before it.
 //!
-//! The replicas rely on what a quorum has looked at before it voted. Here every envelope is looked at again.
+//! Each envelope is signed by a writer, and each configuration is the result of its update. Replicas rely on the
+//! validation that a quorum did before voting; this checker validates every envelope again.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl Checker for Permission {
     }
 
     fn observe(&mut self, _scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
-        // All replicas cut the same blocks (hash chain): whoever is first is looked at.
+        // All replicas cut the same blocks (hash chain), so only the first to cut one is checked.
         match seen {
             Observation::Cut(_, block) if block.header.number == self.number + 1 => {
                 self.number += 1;

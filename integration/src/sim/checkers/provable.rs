@@ -1,7 +1,7 @@
-//! What somebody can prove to be decided: a replica that has heard the ACCEPTs of a quorum, or all liars together, who sign
-//! whatever is missing.
+//! Tracks the decisions that can be proven: by a replica that has received a quorum's ACCEPTs, or by all liars
+//! together, who add their own signatures.
 //!
-//! Nobody need have delivered it, or have said that it is decided: who can show the proof can do so at any later time.
+//! Such a decision need not have been delivered or announced: the holder of a proof can show it at any later time.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) type Decided = (Digest, Epoch);
 
 #[derive(Default)]
 pub(super) struct Provable {
-    /// Whose ACCEPTs a replica has heard since it started; liars have one memory, and never lose it.
+    /// The ACCEPTs that each replica has received since it started. Liars share one entry and never lose it.
     heard: BTreeMap<Option<ReplicaId>, BTreeMap<Vote, Voters>>,
     decided: BTreeMap<InstanceId, Vec<Decided>>,
 }

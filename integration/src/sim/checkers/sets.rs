@@ -1,10 +1,9 @@
-//! Every way to choose some of the things that were said, one of each speaker; or a fair sample, if there are too many.
+//! Enumerates sets of statements by distinct replicas, or a random sample if there are too many.
 
 use fastrand::Rng;
 
-/// Something that was said.
+/// A statement of one replica.
 pub(super) trait Said {
-    /// By whom.
     fn speaker(&self) -> usize;
 }
 

@@ -1,4 +1,4 @@
-//! Every application is given decisions in instance order, from the state its process began with and without a gap.
+//! Every application gets decisions in instance order without a gap, from the state that its process started with.
 
 use std::collections::BTreeMap;
 

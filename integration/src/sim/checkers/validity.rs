@@ -1,4 +1,4 @@
-//! What is ordered was asked for: by a client that says so, or by a replica that lies.
+//! Every ordered request was submitted by a client or by a liar.
 
 use std::collections::BTreeSet;
 

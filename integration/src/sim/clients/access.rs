@@ -1,18 +1,18 @@
-//! Whom each node lets in as a frontend: not the same everywhere.
+//! Which frontends each node admits, which may differ between nodes.
 //!
-//! In the product a node's own clock and configuration, and what it was told of certificates, decide that
-//! (`orderer-node/src/keys/frontend_door.rs`). No door is asked about bodies that come from another replica: what a frontend has
-//! sealed is verified by its name alone, by all alike, or a batch that one node holds could not be written for by the next.
+//! In the product this depends on a node's clock, its configuration and the certificates it has learnt of
+//! (`orderer_node::keys`). Admission does not apply to bodies from another replica: all nodes verify a frontend's seal
+//! by its identifier alone. Otherwise one node could not vote for a batch that another holds.
 //!
-//! Here a closed door takes no requests. It goes on telling of blocks, so that what a frontend sees does not depend on who is
-//! left to tell it.
+//! Here a node that refuses a frontend takes no requests from it but still pushes blocks, so that the frontend's view
+//! of the chain does not depend on admission.
 
 use fastrand::Rng;
 use mod_smart::{Time, View, Voters};
 
 use crate::sim::queue::Place;
 
-/// The doors of all nodes. Open, where nothing else is said.
+/// The periods in which nodes refuse frontends. At all other times they admit them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FrontendAccess(Vec<Refusal>);
 
@@ -26,8 +26,8 @@ struct Refusal {
 }
 
 impl FrontendAccess {
-    /// Closes doors by chance. Each of so many honest frontends finds `f + 1` correct nodes open at all times: to whom fewer are
-    /// open nothing is promised, because nobody correct need hold what it asks for. To the lying client all may be closed.
+    /// Draws refusals. Each honest frontend is admitted by `f + 1` correct nodes at all times; with fewer nothing is
+    /// promised, because no correct node need hold its requests. All nodes may refuse the malicious client.
     pub fn draw(view: &View, liars: Voters, frontends: usize, random: &mut Rng) -> Self {
         let mut correct: Vec<Place> = view.replicas().filter(|id| !liars.contains(*id)).map(|id| id.index()).collect();
         let mut closed = Vec::new();
@@ -46,7 +46,7 @@ impl FrontendAccess {
         Self(closed)
     }
 
-    /// Does this node let this client in?
+    /// Whether this node admits this client now.
     pub fn is_open(&self, node: Place, client: usize, now: Time) -> bool {
         let is_closed = |refusal: &Refusal| {
             (refusal.node, refusal.client) == (node, client) && refusal.from <= now && now < refusal.until
@@ -54,7 +54,7 @@ impl FrontendAccess {
         !self.0.iter().any(is_closed)
     }
 
-    /// Is any door closed at any time?
+    /// Whether any node ever refuses a client.
     pub fn differ(&self) -> bool {
         !self.0.is_empty()
     }

@@ -1,11 +1,11 @@
-//! A frontend as the service's client: it sends requests to every node until enough of them hold one, and collects signed
-//! blocks until a quorum has signed the same.
+//! A simulated frontend, which runs the product's client rules.
 //!
-//! It goes by the rules of the frontend program, in its own code: [`InFlight`] for requests, [`PushedBlocks`], [`Tally`] and
-//! [`BodySearch`] for blocks. What is left to this file is what sockets and the ledger are to that program. A link that loses
-//! frames breaks, and what a node lacks is said when it is made again; so links are made again all the time here.
+//! It sends requests to every node until enough hold them ([`InFlight`]), and collects signed blocks until a quorum has
+//! signed the same one ([`PushedBlocks`], [`Tally`], [`BodySearch`]). This file replaces only the product's sockets and
+//! ledger. In the product a link that loses frames breaks, and lost frames are repeated on reconnection; so links
+//! reconnect continually here.
 //!
-//! The program's patience suits a service that lives for years: here the same rules see time pass faster.
+//! The product's timeouts suit a service that runs for years, so time passes faster for the rules here.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,12 +31,11 @@ use crate::sim::channel::genesis::channel;
 use crate::sim::keys::Key;
 use crate::sim::queue::Frame;
 
-/// One frontend.
 #[derive(Debug)]
 pub(crate) struct Frontend {
     at: usize,
     view: View,
-    /// Any moment will do: what the rules are told is how much later it is.
+    /// An arbitrary origin: the rules see only the time since then.
     began: Instant,
     requests: InFlight<(), Key, Mailbox>,
     /// What the rules send to each node.
@@ -54,7 +53,7 @@ pub(crate) struct Frontend {
     advanced_at: Time,
 }
 
-/// What a frontend wants to be done.
+/// What a frontend asks the world to do.
 #[derive(Debug)]
 pub(crate) enum Effect {
     Send(ReplicaId, Frame),
@@ -63,8 +62,8 @@ pub(crate) enum Effect {
 }
 
 impl Frontend {
-    /// Begins a session of this number where the channel has this block 0. It numbers its requests so far beyond the lowest that
-    /// is not held.
+    /// Starts a session on a channel with this genesis hash. The window bounds how far it numbers requests beyond the
+    /// lowest unacknowledged one.
     pub fn new(at: usize, view: View, genesis: [u8; 32], (session, session_window): (SessionId, u64)) -> Self {
         let id = id_of(at);
         let outboxes: Vec<_> = view.replicas().map(|_| Mailbox::default()).collect();
@@ -145,8 +144,8 @@ impl Frontend {
         self.is_session_ended
     }
 
-    /// Ends the session, or the life of the frontend, and begins another, which its clock gives this number. What is not
-    /// acknowledged is asked for anew: that is [`Self::unheld`] then.
+    /// Starts a session with this number from the clock, after the end of a session or a restart. Unacknowledged
+    /// requests are submitted again and are then in [`Self::unheld`].
     pub fn begin_session(&mut self, number: SessionId, now: Time, effects: &mut Vec<Effect>) {
         self.is_session_ended = false;
         self.requests.begin_session(number, self.time(now));
@@ -179,7 +178,7 @@ impl Frontend {
     /// A replica tells of a block.
     pub fn on_push(&mut self, from: ReplicaId, push: BlockPush, now: Time, effects: &mut Vec<Effect>) {
         let Some(push) = in_program(push) else { return };
-        // What would be held against its sender: here nobody reads that.
+        // The error is a report of misbehaviour, which the simulator does not use.
         drop(self.blocks.put(from, push));
         while let Some(certified) = self.next_certified(self.time(now)) {
             self.advanced_at = now;
@@ -187,7 +186,7 @@ impl Frontend {
         }
     }
 
-    /// The next block, if as many as must have signed it and its body is here.
+    /// The next block, if it has enough signatures and its body.
     fn next_certified(&mut self, time: Instant) -> Option<Certified<BlockPush>> {
         let (number, judge) = (self.blocks.next(), BlockKeys { at: self.at, view: &self.view });
         if self.certified.is_none() {
@@ -226,7 +225,7 @@ impl Frontend {
     }
 }
 
-/// Whose block signatures are good in the simulated world.
+/// Verifies block signatures with the simulated keys.
 struct BlockKeys<'a> {
     at: usize,
     view: &'a View,
@@ -252,7 +251,7 @@ impl SignatureVerifier for BlockKeys<'_> {
     }
 }
 
-/// What a replica tells as the frontend program hears it. A header that could not be sent to it is none.
+/// Converts a push to the product's message. `None` if the header could not be encoded in one.
 fn in_program(push: BlockPush) -> Option<Push> {
     Some(Push {
         channel: channel(),
@@ -270,7 +269,7 @@ fn id_of(at: usize) -> FrontendId {
     FrontendId([at as u8 + 1; 32])
 }
 
-/// So many times as fast.
+/// The factor by which time is accelerated for the rules.
 const HASTE: u32 = 7;
 /// How long all links together take to break, each once.
 const LINKS_BREAK_AFTER: Duration = Duration::from_millis(400);

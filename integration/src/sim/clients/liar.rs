@@ -1,6 +1,8 @@
-//! A client that lies: two bodies under one number, numbers from anywhere in their range, old sessions and those of a far future,
-//! requests for some replicas only, requests again and again, and garbage. It may go by many names, and by more at once than
-//! replicas remember. None of it may harm anybody else, but that a group which forgets clients ends their sessions.
+//! A malicious client.
+//!
+//! It sends two bodies under one number, numbers from the whole range, old and far-future sessions, requests to some
+//! replicas only, repetitions and garbage. It may use more identities than replicas remember. None of this may harm
+//! other clients, except that a group which evicts clients ends their sessions.
 
 use blockcutter::BundleBuilder;
 use bytes::Bytes;
@@ -17,13 +19,13 @@ use crate::sim::plan::GROUP;
 #[derive(Debug)]
 pub(crate) struct LiarClient {
     pub random: Rng,
-    /// How many names it has, and which it goes by now.
+    /// How many identities it has, and the current one.
     names: usize,
     name: usize,
     session: SessionId,
     next: Sequence,
     pub(super) sent: Vec<Bytes>,
-    /// How often all its names will still ask at once.
+    /// How many more times all its identities will submit at once.
     crowds: u32,
 }
 
@@ -35,13 +37,13 @@ impl LiarClient {
 
     fn request(&mut self, session: SessionId, sequence: Sequence, (config, envelope): (u64, Bytes)) -> Sealed<Request> {
         let mut bundle = BundleBuilder::new();
-        // It may name any configuration; what it names decides who judges its envelope, and when.
+        // It may name any configuration, which determines where and when its envelope is validated.
         let named = [config, config, config + 1, config.saturating_sub(1)][self.random.usize(..4)];
         bundle.push(&channel(), named, envelope);
         seal(self.name, session, sequence, bundle.finish())
     }
 
-    /// What it sends next: the bodies of one trick.
+    /// The requests of its next attack.
     pub(super) fn trick(&mut self, envelopes: &mut dyn FnMut() -> (u64, Bytes)) -> Vec<Sealed<Request>> {
         let (session, sequence) = (self.session, self.next);
         match self.random.u8(..7) {
@@ -92,7 +94,7 @@ fn any_number(random: &mut Rng) -> u64 {
     if random.bool() { place.saturating_add(distance) } else { place.saturating_sub(distance) }
 }
 
-/// Whoever knows its numbers knows all its names. No honest frontend has one like these.
+/// Its identities are derived from their numbers. No honest frontend has one of this form.
 fn named(name: usize) -> FrontendId {
     let mut id = [0xee; 32];
     id[..8].copy_from_slice(&(name as u64).to_be_bytes());

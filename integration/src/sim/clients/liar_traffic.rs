@@ -8,7 +8,7 @@ use crate::sim::queue::{Frame, Happening};
 use crate::sim::world::{Phase, World};
 
 impl World {
-    /// The lying client does something, and again after a while.
+    /// Runs one attack of the malicious client, and plans the next.
     pub fn client_lies(&mut self) {
         if self.phase != Phase::Safety {
             return;
@@ -53,7 +53,7 @@ impl World {
         self.liar_client = Some(liar);
     }
 
-    /// What nodes tell a client that they do not remember: the lowest session that is open to it.
+    /// The lowest session that nodes report as open to an unknown client.
     fn lowest_open(&self) -> SessionId {
         let stranger = Client::Frontend(FrontendId([0xdd; 32]));
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());

@@ -1,4 +1,4 @@
-//! What happens around the frontends: envelopes come in, wishes are granted.
+//! Drives the simulated frontends: feeds them envelopes, performs their effects.
 
 pub(crate) mod access;
 pub(crate) mod frontend;
@@ -23,7 +23,7 @@ use super::queue::{Frame, Happening, Place};
 use super::world::{Phase, World};
 
 impl World {
-    /// Clients of a frontend want something ordered, and again after a while.
+    /// Submits a request through a frontend, and plans the next one.
     pub fn submit(&mut self, at: usize) {
         let wait = match self.phase {
             Phase::Safety => self.plan.request_every,
@@ -113,9 +113,9 @@ impl World {
         }
     }
 
-    /// A frontend begins again; what was not acknowledged is asked for under new numbers.
+    /// Starts a new session, in which the unacknowledged requests are submitted under new numbers.
     pub fn begin_session(&mut self, at: usize, effects: &mut Vec<Effect>) {
-        // What was under way may be ordered under its old number, or may not.
+        // A request in transit may or may not be ordered under its old number.
         for request in self.frontends[at].unheld() {
             self.outstanding.remove(&request.value().id);
         }

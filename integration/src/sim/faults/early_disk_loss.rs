@@ -1,8 +1,8 @@
-//! Disks that are lost while their group is young: before all its members have spoken, or soon after.
+//! Loses disks in a new group: before all members have joined the voting, or soon after.
 //!
-//! That is when least stands against a replica that forgot: nothing was delivered, hardly anybody has heard it, and what it
-//! said is still under way. `PROTOCOL.md` promises to survive it within the bounds of any lost disk: as many as may be faulty, and
-//! one at a time where replicas only crash.
+//! The group then has the least evidence against a replica that lost its state: nothing was delivered, few have
+//! received its messages, and some are still in transit. The protocol must survive this within the bounds of any disk
+//! loss: up to `f` replicas, and one at a time under the crash fault model.
 
 use mod_smart::Time;
 
@@ -11,7 +11,7 @@ use crate::sim::queue::{Happening, Place};
 use crate::sim::world::{Phase, World};
 
 impl World {
-    /// Holds back what somebody says, and soon afterwards takes its disk away. Then again, as long as the group is young.
+    /// Delays a replica's messages, and soon afterwards wipes its disk. Repeats while the group is new.
     pub fn lose_young(&mut self, victim: Option<Place>) {
         if self.phase != Phase::Safety || self.now >= YOUNG_UNTIL {
             return;
@@ -19,7 +19,7 @@ impl World {
         let Some(victim) = victim else { return self.hold_back() };
         let wait = self.draw_wait(20..1_000);
         self.queue.after(self.now, wait, Happening::YoungLoss(None));
-        // From the first moment on in which all have spoken, whoever is silent counts as one that forgot.
+        // Once all members have been voting, a silent one counts as having lost its disk.
         self.is_founded();
         if self.break_disk(FaultKind::WipedDisk, victim) {
             self.trace.say(self.now, || format!("--- wiped disk ({victim}) in a young group"));

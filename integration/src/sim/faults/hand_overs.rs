@@ -1,4 +1,4 @@
-//! Hand-overs in a world: now and then a node gives the lead away, and now and then one that has none to give.
+//! Occasional requests to hand over the lead, from the leader or from a node that has no right to.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::sim::queue::Happening;
 use crate::sim::world::{Phase, World};
 
 impl World {
-    /// Somebody asks that another replica lead, and somebody will do so again.
+    /// Submits a request for a hand-over, and plans the next one.
     pub fn hand_over(&mut self) {
         let (Some(every), Phase::Safety) = (self.plan.hand_over_every, self.phase) else { return };
         let wait = Duration::from_nanos(self.nemesis.random.u64(..2 * every.as_nanos() as u64));

@@ -1,6 +1,6 @@
-//! The kinds of faults that a world can know, beside liars.
+//! The kinds of faults that can be injected, apart from liars.
 
-/// What can be broken.
+/// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultKind {
     /// A process is killed and starts again.
@@ -13,9 +13,9 @@ pub enum FaultKind {
     PowerLossOfAll,
     /// A process is stopped for a while.
     Pause,
-    /// The replicas fall into two parts that do not hear each other.
+    /// The replicas are split into two parts without links between them.
     Partition,
-    /// One replica hears nobody, or nobody hears it.
+    /// One replica receives nothing, or none of its messages arrive.
     OneWay,
     /// Nothing passes between the leader and the others.
     LeaderCut,
@@ -39,14 +39,14 @@ pub enum FaultKind {
     WipedDisk,
     /// A synced byte changes.
     CorruptDisk,
-    /// A synced sector stands in another one's place.
+    /// A synced sector overwrites another one.
     MisdirectedWrite,
     /// A frontend starts again.
     FrontendRestart,
 }
 
 impl FaultKind {
-    /// All kinds.
+    /// Every kind, in the order of declaration.
     pub const ALL: [Self; 20] = [
         Self::Kill,
         Self::PowerLoss,

@@ -15,11 +15,11 @@ pub use self::kind::FaultKind;
 use super::channel::members::Member;
 use super::queue::Place;
 
-/// The breaker's own chance.
+/// The state of the fault injector, with its own random generator.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     pub random: Rng,
-    /// Has everybody correct begun to speak?
+    /// Whether all correct replicas have started to vote.
     is_founded: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Who breaks things: at random times, one thing at a time or many, within what the protocol promises to survive.
+//! Injects faults at random times, within what the protocol promises to survive.
 //!
-//! Liars and replicas whose disk went back on its word count towards `f` together; crashes, losses of power, pauses and
-//! everything the network can do are without limit.
+//! Liars and replicas whose disk lost synced data count towards `f` together. Crashes, power losses, pauses and network
+//! faults are unlimited.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::sim::queue::{Happening, Place, Relief};
 use crate::sim::world::{Phase, World};
 
 impl World {
-    /// Breaks something, and plans to do so again.
+    /// Injects a fault, and plans the next one.
     pub fn strike(&mut self) {
         if self.phase != Phase::Safety {
             return;
@@ -31,15 +31,15 @@ impl World {
         }
     }
 
-    /// A group that is being founded has written nothing: who loses power in it cannot be told from who lost a disk. Who did lose
-    /// one is not waited for.
+    /// Whether the group has been founded. Before that nothing is written, so a power loss cannot be told from a disk
+    /// loss. A replica that did lose its disk is not waited for.
     pub fn is_founded(&mut self) -> bool {
         let mut members = self.health.iter().zip(&self.nodes);
         self.nemesis.is_founded |= members.all(|(health, node)| *health != Health::Silenced || node.has_lost_disk);
         self.nemesis.is_founded
     }
 
-    /// Is this a member that has never spoken, because its group is being founded?
+    /// Whether this member has never voted, because its group is being founded.
     fn is_new(&self, place: Place) -> bool {
         self.health[place] == Health::Silenced && !self.nodes[place].has_lost_disk && !self.nemesis.is_founded
     }
@@ -156,7 +156,7 @@ impl World {
         true
     }
 
-    /// Breaks the word of a disk, if the group can bear one more replica like that.
+    /// Makes a disk lose or damage synced data, if the group tolerates one more such replica.
     pub fn break_disk(&mut self, kind: FaultKind, victim: Place) -> bool {
         let is_sound = |place: Place| self.health[place] == Health::Correct || self.is_new(place);
         let faulty = (0..self.nodes.len()).filter(|place| !is_sound(*place)).count();
@@ -198,8 +198,8 @@ impl World {
         true
     }
 
-    /// How many replicas may lie or have forgotten what they said. Where replicas only crash, one at a time may have lost its
-    /// disk, whatever else is down.
+    /// How many replicas may be liars or have lost synced data. Under the crash fault model one at a time may have lost
+    /// its disk, however many others are down.
     fn forgetful_max(&self) -> usize {
         match self.plan.view.fault_model() {
             FaultModel::Byzantine => self.plan.view.f(),
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// Ends something that was broken for a while.
+    /// Ends a temporary fault.
     pub fn relieve(&mut self, relief: Relief) {
         match relief {
             Relief::Cuts => {
@@ -221,7 +221,7 @@ impl World {
             Relief::Calm => self.network.calm(),
             Relief::Disk(place) => self.nodes[place].disk_delay = Duration::ZERO,
             Relief::LyingDisk(place) => {
-                // Nobody may be running on it just now. It loses its power all the same, or it would go on lying.
+                // The disk loses power even if no process is running on it, or it would go on skipping syncs.
                 if !self.end(place, End::PowerLost) {
                     self.nodes[place].journal_disk.lose_power(&mut self.nemesis.random);
                 }
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// Everything that was broken is well again: liars alone go on.
+    /// Ends all faults. Only liars continue.
     pub fn end_faults(&mut self, now: Time) {
         self.now = now;
         self.phase = Phase::Liveness(now);
@@ -266,7 +266,7 @@ impl World {
         if self.nemesis.random.u8(..5) < 2 { self.leader() } else { self.nemesis.random.usize(..self.nodes.len()) }
     }
 
-    /// Who leads, as most running replicas see it.
+    /// The leader according to most running replicas.
     pub fn leader(&self) -> Place {
         let regencies = self.nodes.iter().filter_map(|node| Some(node.process.as_ref()?.replica.regency()));
         let mut regencies: Vec<_> = regencies.collect();

@@ -1,6 +1,7 @@
-//! An upgrade in a world: members of level 1 are replaced one after another, and the level rises amid all other faults.
+//! A rolling upgrade amid the other faults: members of level 1 are replaced one by one, then the level is raised.
 //!
-//! Liars ask for it before all have consented. One member may go back after its consent; it stops where the level begins, and is upgraded again.
+//! Liars ask for the raise before all have consented. One member may be downgraded after its consent; it stops where
+//! the new level begins, and is upgraded again.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::sim::queue::{Happening, Place};
 use crate::sim::world::{Phase, World};
 
 impl World {
-    /// Two worlds in seven have one. Nothing is drawn for that, so the other seeds stand for what they would without upgrades.
+    /// Two worlds in seven have an upgrade. The choice draws no random number, so it does not affect the other seeds.
     pub fn plan_upgrade(&mut self, seed: u64) -> anyhow::Result<()> {
         if !matches!(seed % 7, 1 | 3) {
             return Ok(());
@@ -31,7 +32,7 @@ impl World {
         Ok(())
     }
 
-    /// The next member is upgraded, and somebody asks for the level.
+    /// Upgrades the next member, and lets a node ask for the new level.
     pub fn upgrade_next(&mut self) {
         let (n, is_time) = (self.nodes.len(), self.phase == Phase::Safety);
         let Some(upgrade) = self.upgrade.as_mut().filter(|it| is_time && it.raised_by.is_none()) else { return };

@@ -1,4 +1,4 @@
-//! The ordering application of one replica, with the chain it has cut.
+//! The ordering application of one simulated replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative, Time};
 use crate::sim::channel::genesis::channel;
 use crate::sim::queue::SharedBlock;
 
-/// The state of the application, and its chain.
+/// The replicated state with the chain that it has cut.
 #[derive(Clone, Debug)]
 pub(crate) struct Application {
     ordering: Ordering,
     /// The blocks from number 1 on.
     pub blocks: Vec<SharedBlock>,
     ahead: Ahead,
-    /// The blocks that are tentative, by number, and how.
+    /// The tentative blocks by number, with their finality.
     foretold: BTreeMap<u64, (Finality, SharedBlock)>,
     timers: CutTimers,
     /// Bytes that make the state as large as that of a busy service.
@@ -39,14 +39,13 @@ impl Application {
         Self { timers, ordering, ahead, foretold, blocks, padding, hand_over: None }
     }
 
-    /// Reads the state back from a snapshot of the group that began so.
+    /// Restores the state from a snapshot of the group with this initial state.
     pub fn restore(beginning: &Ordering, snapshot: &Bytes, padding: usize, now: Time) -> Result<Self, String> {
         let state = snapshot.get(..padding).map(|_| snapshot.slice(padding..)).ok_or("a short snapshot")?;
         let ordering = beginning.successor(state).map_err(|error| error.to_string())?;
         Ok(Self::new(ordering, Vec::new(), padding, now))
     }
 
-    /// The state.
     pub fn snapshot(&self) -> Bytes {
         let state = self.ordering.snapshot();
         if self.padding == 0 {
@@ -59,7 +58,7 @@ impl Application {
         padded.into()
     }
 
-    /// What bodies are judged by.
+    /// The rules by which bodies are validated.
     pub fn rules(&self) -> Rules {
         self.ordering.rules()
     }
@@ -83,7 +82,7 @@ impl Application {
         self.ordering.tip(&channel()).map_or([0; 32], |tip| tip.header_hash)
     }
 
-    /// Executes a decision. Gives the blocks that are new here.
+    /// Executes a decision. Returns the blocks that are new to this node.
     pub fn deliver(&mut self, decision: &Decision, now: Time) -> Result<Vec<SharedBlock>, Diverged> {
         let mut outputs = Vec::new();
         for request in &decision.requests {
@@ -116,7 +115,7 @@ impl Application {
         Ok(new)
     }
 
-    /// Executes what is likely to be decided, apart. Gives the blocks that it completes.
+    /// Executes an undecided batch on a copy of the state. Returns the blocks that it completes.
     pub fn deliver_tentatively(&mut self, tentative: &Tentative) -> Vec<SharedBlock> {
         let blocks = self.ahead.execute(&self.ordering, tentative).into_iter().map(SharedBlock::new);
         let finality = Finality::Tentative(tentative.regency);
@@ -125,7 +124,7 @@ impl Application {
         blocks
     }
 
-    /// Takes back what was executed and is not decided.
+    /// Rolls back what was executed tentatively.
     pub fn retract(&mut self) {
         self.ahead.retract();
         self.foretold.clear();
@@ -137,7 +136,7 @@ impl Application {
         stored.or_else(|| self.foretold.get(&number).map(|(finality, block)| (*finality, block)))
     }
 
-    /// What the replica is to be told of the last decision.
+    /// The hand-over in the last decision, as an event for the replica.
     pub fn take_hand_over(&mut self) -> Option<Event> {
         let (regency, to) = self.hand_over.take()?;
         Some(Event::HandOver { regency, to })
@@ -182,8 +181,8 @@ impl Application {
         self.ordering.open_cut(&channel()).is_none()
     }
 
-    /// The part of a chain that leads from here to the tip, if `known` has all of it and its hashes lead there. This is how a
-    /// node that took over a state comes by the blocks it did not cut itself.
+    /// Copies the blocks up to the tip from `known`, if it has them all and their hashes lead there. This is how a node
+    /// gets the blocks that a state transfer skipped.
     pub fn fill(&mut self, known: &BTreeMap<u64, SharedBlock>) -> bool {
         let mut hash = self.tip_hash();
         let mut missing = Vec::new();

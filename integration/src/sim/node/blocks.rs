@@ -1,4 +1,4 @@
-//! Blocks on their way from nodes to frontends, and the timers that cut them.
+//! What a node does about blocks: pushes to frontends, requests to cut.
 
 use blockcutter::Command;
 use fabric_proto::common::BlockHeader;
@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    /// A frontend says that it lacks the blocks from this number on.
+    /// Answers a frontend that lacks the blocks from this number on.
     pub fn push_from(&mut self, place: Place, from: Place, number: u64) {
         let frontend = from - self.nodes.len();
         let Some(process) = &self.nodes[place].process else { return };
@@ -90,7 +90,7 @@ impl World {
         self.plan_cut_timer(place);
     }
 
-    /// A node asks for something as a client of its own.
+    /// Submits commands with the node as the client.
     pub fn ask(&mut self, place: Place, commands: &[Command]) {
         let node = &mut self.nodes[place];
         let (Some(process), me) = (&mut node.process, node.me) else { return };

@@ -1,4 +1,4 @@
-//! Checkpoints of a node: taken, kept, and taken over from others.
+//! Stores a node's checkpoints, its own as well as transferred ones.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl World {
             }
             return;
         }
-        // It stands in for the decisions behind the blocks.
+        // The checkpoint replaces the decisions that produced the blocks, so these must be durable first.
         if !self.sync_blocks(place) {
             return;
         }
@@ -67,7 +67,8 @@ impl World {
         }
     }
 
-    /// Who has cut its journal has a state to give in its place. A group stalls for the lack of it only once in many thousand worlds.
+    /// A node that has truncated its journal must have a state to serve instead. Without this check the lack shows as a
+    /// stall only once in many thousand worlds.
     fn check_base(&mut self, place: Place) {
         let Some(process) = self.nodes[place].process.as_ref().filter(|process| process.has_truncated) else { return };
         let is_kept = |base: &StableCheckpoint| {
@@ -96,7 +97,7 @@ impl World {
         }
     }
 
-    /// A state of others takes the place of our own.
+    /// Replaces the node's state by a transferred one.
     pub fn install(&mut self, place: Place, life: Life, installing: Installing) {
         if !self.is_alive(place, life) {
             if self.nodes[place].life == life && self.nodes[place].is_paused {

@@ -1,4 +1,4 @@
-//! A disk that can lie about what it has synced.
+//! A disk in memory that can acknowledge syncs without performing them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,12 +11,12 @@ use replica_host::disk::{Disk, DiskError, DiskFile, MemDisk, Unsynced};
 pub(crate) struct SimDisk {
     memory: MemDisk,
     is_lying: Arc<AtomicBool>,
-    /// Whoever opened it this way writes no more.
+    /// Set when the process that uses this handle has ended; its writes then fail.
     is_over: Arc<AtomicBool>,
 }
 
 impl SimDisk {
-    /// The same disk for one process, which may end before it has written what it wants to.
+    /// A handle for one process, which may end before it has finished its writes.
     pub fn of_one_life(&self) -> Self {
         Self { is_over: Arc::default(), ..self.clone() }
     }
@@ -34,20 +34,20 @@ impl SimDisk {
         self.is_lying.load(Ordering::Relaxed)
     }
 
-    /// What is written and not synced is lost, sector by sector or not, as chance has it.
+    /// Loses unsynced writes at random, all of them or sector by sector.
     pub fn lose_power(&self, random: &mut Rng) {
-        // A disk that held back a sync held it back entirely: what it had said to be durable is lost from some point on.
+        // A disk that skipped syncs loses everything from the first skipped one on.
         let odds = if self.is_lying() { 0 } else { [0, 0, 128, 230, 255][random.usize(..5)] };
         self.memory.crash_torn(&mut |_: Unsynced<'_>| random.u8(..) < odds);
         self.is_lying.store(false, Ordering::Relaxed);
     }
 
-    /// What happens to bytes before they are lost or kept; see [`MemDisk`].
+    /// The underlying disk, for injecting faults.
     pub const fn memory(&self) -> &MemDisk {
         &self.memory
     }
 
-    /// Changes one byte of what is on the disk. Says in which file.
+    /// Flips one bit on the disk. Returns the file's name.
     pub fn corrupt(&self, random: &mut Rng) -> Option<String> {
         let (name, mut content) = self.pick(random)?;
         let at = random.usize(..content.len());
@@ -56,7 +56,7 @@ impl SimDisk {
         Some(name)
     }
 
-    /// A sector stands where another one belongs. Says in which file.
+    /// Overwrites one sector with another. Returns the file's name.
     pub fn misdirect(&self, random: &mut Rng) -> Option<String> {
         let (name, mut content) = self.pick(random)?;
         let sectors = content.len() / SECTOR_BYTES;

@@ -1,4 +1,4 @@
-//! The blocks of a node on its disk, kept by the program's own ledger.
+//! A node's blocks, stored by the product's ledger on a simulated disk.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl NodeLedger {
     }
 }
 
-/// Its process ends, and with it everything it would still have liked to write.
+/// The process has ended, so the ledger must not write anything more.
 impl Drop for NodeLedger {
     fn drop(&mut self) {
         self.disk.end_life();
@@ -58,20 +58,20 @@ impl Drop for NodeLedger {
 }
 
 impl World {
-    /// Writes the blocks that a node has come to have. Says whether it goes on.
+    /// Appends the node's new blocks. Returns whether the node is still running.
     pub fn keep_blocks(&mut self, place: Place) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
         let appended = process.ledger.append(&process.application.blocks);
         self.goes_on_after(place, appended)
     }
 
-    /// Makes them durable, if it is time. Says whether the node goes on.
+    /// Syncs the ledger if that is due. Returns whether the node is still running.
     pub fn sync_blocks_now_and_then(&mut self, place: Place) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
         process.ledger.synced_at.after(SYNC_INTERVAL) > self.now || self.sync_blocks(place)
     }
 
-    /// The same at once.
+    /// Syncs the ledger now. Returns whether the node is still running.
     pub fn sync_blocks(&mut self, place: Place) -> bool {
         let node = &mut self.nodes[place];
         let Some(process) = &mut node.process else { return false };

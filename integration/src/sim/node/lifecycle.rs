@@ -1,4 +1,4 @@
-//! How the process of a node begins, pauses and ends.
+//! The life cycle of a node's process: recovery, pause, end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl World {
         }
         let (mut limits, view) = (self.plan.limits.clone(), self.plan.view.clone());
         if self.plan.has_batches_of_its_own {
-            // Each operator says for himself how much his node proposes at once.
+            // Each operator chooses the size of the node's proposals.
             limits.batch_requests_max = limits.batch_requests_max.saturating_sub(place % 3).max(1);
         }
         let restored = newest.as_ref().map(past::restored);
@@ -85,12 +85,12 @@ impl World {
                 if let Action::Deliver(decision) = action {
                     if self.is_honest(place) {
                         self.observe(&Observation::Delivered(me, &decision));
-                        // All may have ended in the middle of it, on a disk that was full.
+                        // All nodes may have crashed while delivering it, on a full disk.
                         self.note_ordered(&decision);
                     }
                     self.check_level(place, application.level(), &decision);
                     let cut = application.deliver(&decision, self.now);
-                    // The power failed between a decision and its block: others may hear of it from this node first.
+                    // The power failed between a decision and its block, so this node may be the first to cut it.
                     for block in cut.map_err(|diverged| format!("block {} is another one", diverged.0))? {
                         self.note_cut(place, &block);
                     }
@@ -106,7 +106,7 @@ impl World {
             journal::set_aside(&*journal_disk, GROUP).map_err(|error| error.to_string())?;
             journal = Journal::open(journal_disk, GROUP, self.plan.journal, after).map_err(|e| e.to_string())?.0;
             recovered = Recovered::new(me, view, limits, restored).map_err(|error| error.to_string())?;
-            // What was replayed until then counts for nothing.
+            // The replay so far is discarded.
             let blocks = std::mem::take(&mut application.blocks);
             application = beginning;
             application.blocks = blocks;
@@ -143,7 +143,7 @@ impl World {
         if height < node.blocks_synced {
             return Err(format!("of {} blocks that were synced the ledger has {height}", node.blocks_synced));
         }
-        // What stands there is durable now.
+        // Opening has made these blocks durable.
         node.blocks_synced = height;
         node.blocks.truncate(height);
         let known = node.blocks.last().map_or(height == 0, |block| block.header_hash == hash);
@@ -154,7 +154,7 @@ impl World {
         }
     }
 
-    /// A node that knows of its loss is silent; one whose journal came to no harm is as it was.
+    /// A node that has detected its loss is silenced; one whose journal is intact is correct again.
     fn update_health(&mut self, place: Place, is_silent: bool) {
         let damage = std::mem::take(&mut self.nodes[place].is_state_damaged);
         self.health[place] = match self.health[place] {
@@ -165,7 +165,7 @@ impl World {
         };
     }
 
-    /// Opens the journal; a damaged one is moved aside. Says whether it was whole.
+    /// Opens the journal, after moving a damaged one aside. Also returns whether it was intact.
     #[allow(clippy::type_complexity)]
     fn open_journal(
         &self,
@@ -223,7 +223,7 @@ impl World {
     }
 
     fn go_online(&mut self, place: Place, said: Vec<Action>) {
-        // What was cut once more while it recovered.
+        // Stores the blocks that the recovery cut again.
         self.keep_blocks(place);
         if let Some(process) = &mut self.nodes[place].process {
             process.enqueue(said);
@@ -244,7 +244,7 @@ impl World {
         }
     }
 
-    /// Ends the process of a node; it starts again after a while. Says whether it was running.
+    /// Ends the process of a node, which restarts after a while. Returns whether it was running.
     pub fn end(&mut self, place: Place, end: End) -> bool {
         let wait = if self.phase == Phase::Safety { self.draw_wait(5..1_200) } else { Duration::from_millis(1) };
         self.queue.after(self.now, wait, Happening::Start(place));
@@ -256,7 +256,7 @@ impl World {
         node.dies_in = None;
         let now = self.now;
         self.trace.note(now, [4, place as u64, end as u64, 0], || format!("{place} ends: {end:?}"));
-        // What the disk was working on got so far, and no further.
+        // The running commit is interrupted at a random operation.
         if let Some(batches) = process.syncing.take() {
             node.journal_disk.memory().fail_after(self.random.u64(..4), std::io::ErrorKind::Other);
             for record in batches.iter().flat_map(|batch| &batch.records) {
@@ -264,7 +264,7 @@ impl World {
                     break;
                 }
             }
-            // It fails: that is what this is for.
+            // The failure is intended.
             drop(process.journal.commit());
         }
         node.blocks = process.application.blocks;
@@ -315,5 +315,5 @@ fn damaged_only(damaged: &[replica_host::checkpoint::DamagedFile], after: Instan
     !damaged.is_empty() && after.0 == 0
 }
 
-/// How often a liar may act of itself.
+/// The interval of [`crate::sim::actor::Actor::on_tick`].
 pub(crate) const TICK: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! One simulated node: what survives its process, and the process.
+//! A simulated node: its disks, which survive a restart, with its process.
 
 pub(crate) mod application;
 mod blocks;
@@ -40,20 +40,20 @@ pub(crate) struct Node {
     pub journal_disk: SimDisk,
     pub states_disk: SimDisk,
     pub ledger_disk: SimDisk,
-    /// What the last process knew of the ledger: its blocks from number 1 on. Which of them are there the disk says.
+    /// The blocks from number 1 on, as the last process knew them. The disk determines which of them survive.
     pub blocks: Vec<SharedBlock>,
-    /// So many of them a sync has covered.
+    /// How many of them a sync has covered.
     pub blocks_synced: usize,
     pub actor: Option<Box<dyn Actor>>,
     /// The clients' requests that a liar has seen lately.
     pub requests_seen: Vec<Sealed<Request>>,
-    /// Since when a liar has sent how many frames.
+    /// The start of a liar's current rate window, and the frames sent in it.
     pub sent_lately: (Time, u32),
     /// How much longer a sync takes than usual.
     pub disk_delay: Duration,
     /// A checkpoint was damaged, and nothing else.
     pub is_state_damaged: bool,
-    /// Its disk came back empty, and it has not spoken since.
+    /// Its disk came back empty, and it has not been readmitted since.
     pub has_lost_disk: bool,
     /// The process dies when it has performed so many more actions.
     pub dies_in: Option<u32>,
@@ -75,14 +75,14 @@ pub(crate) struct Process {
     /// What waits for the disk, and what the disk works on.
     pub waiting: VecDeque<Batch>,
     pub syncing: Option<Vec<Batch>>,
-    /// What the replica says to itself.
+    /// Events that wait for the replica, its own messages among them.
     pub own: VecDeque<Event>,
     /// When the next wake is planned.
     pub wake_at: Option<Time>,
     pub timer_at: Option<Time>,
-    /// What the node asks for as a client of its own.
+    /// The node's requests as a client of its own.
     pub own_requests: OwnRequests,
-    /// What others may still be given of the decision log.
+    /// How much of the decision log each other member may still get.
     pub allowances: BTreeMap<ReplicaId, Allowance>,
     pub is_saving: bool,
     pub has_truncated: bool,
@@ -144,12 +144,12 @@ impl Node {
 }
 
 impl Process {
-    /// What a replica's own clock says at this time.
+    /// Converts the world's time to the replica's.
     pub const fn clock(&self, now: Time) -> Time {
         Time(now.0 - self.since.0)
     }
 
-    /// Does its disk not know yet that the replica speaks again? A restart would find it silent.
+    /// Whether the record of the readmission is not durable yet. A restart would find the replica silent.
     pub fn is_being_readmitted(&self) -> bool {
         let mut batches = self.waiting.iter().chain(self.syncing.iter().flatten());
         batches.any(|batch| batch.records.iter().any(|record| matches!(record, Record::Readmitted)))

@@ -1,4 +1,4 @@
-//! A node at work: its replica hears events, its disk makes records durable, and then what follows takes effect.
+//! Drives a node's replica: events in, records to the disk, then the actions that waited for them.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::sim::queue::{Happening, Installing, Life, Place, SharedBlock};
 use crate::sim::world::World;
 
 impl World {
-    /// The replica of a running node hears an event, and the node does what it can about it.
+    /// Gives an event to the replica of a running node, and performs what need not wait.
     pub fn receive(&mut self, place: Place, event: Event) {
         let Some(process) = &mut self.nodes[place].process else { return };
         process.own.push_back(event);
@@ -74,7 +74,7 @@ impl World {
         self.queue.after(self.now, wait + node.disk_delay, Happening::Synced(place, node.life));
     }
 
-    /// The disk has done what it was working on.
+    /// The disk has completed a commit.
     pub fn synced(&mut self, place: Place, life: Life) {
         if !self.is_alive(place, life) {
             return;
@@ -112,7 +112,7 @@ impl World {
         self.work(place);
     }
 
-    /// It knows now that it has forgotten what it said: it begins again, as one that lost its disk.
+    /// The replica has found votes missing from its journal. It restarts as if it had lost its disk.
     fn on_forgotten(&mut self, place: Place, instance: InstanceId) {
         if self.health[place] == Health::Correct {
             self.fail("durability", format!("node {place} has forgotten that it voted in instance {instance}"));
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    /// These requests have been ordered, as a node says that is believed.
+    /// Marks the requests of an honest node's decision as ordered.
     pub(crate) fn note_ordered(&mut self, decision: &Decision) {
         for request in decision.requests.iter().map(Sealed::value) {
             self.outstanding.remove(&request.id);
@@ -246,7 +246,7 @@ impl World {
             self.counts.configurations += 1;
             self.configurations.push(config);
         }
-        // What its ledger has taken is cut, also if there is no room for the rest and the node ends.
+        // Blocks count as cut even if the disk fills up and the node ends before all are stored.
         blocks.iter().for_each(|block| self.note_cut(place, block));
         if !self.keep_blocks(place) {
             return;
@@ -310,7 +310,7 @@ impl World {
     }
 }
 
-/// Small, so that catching up takes more than one question.
+/// Small, so that catch-up takes more than one request.
 const DECISIONS_MAX: usize = 6;
 const DECISIONS_BYTES: usize = 16 << 10;
 

@@ -1,4 +1,4 @@
-//! What a node says, and what a liar makes of it.
+//! Sends a node's output, through its actor if it is a liar.
 
 use std::time::Duration;
 
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// What a node asked for and its own replica could not take then. The program does so once a second.
+    /// Retries the node's own requests that its replica does not hold. The product does so once a second.
     pub fn ask_for_what_is_not_held(&mut self, place: Place) {
         if !self.nodes[place].is_up() {
             return;
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Clients are forgotten, and a node held requests of theirs: it asks for them in its own name.
+    /// Resubmits acknowledged requests of evicted clients under the node's own name.
     pub fn take_over(&mut self, place: Place, orphans: &[Sealed<Request>]) {
         self.trace
             .say(self.now, || format!("{place} takes over {} requests of clients that are forgotten", orphans.len()));
@@ -112,7 +112,7 @@ impl World {
         self.ask_again(place, requests);
     }
 
-    /// What a node asked for as a client of its own, in a session that has ended, is asked for in a new one.
+    /// Submits own requests. Unlike the product, it sends them to the others in one message.
     fn ask_again(&mut self, place: Place, requests: Vec<Sealed<Request>>) {
         for request in &requests {
             self.observe(&Observation::Submitted(request));
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// Shows an actor something it decides on, and lets what it says leave.
+    /// Calls the node's actor, if it has one, and sends the output.
     pub fn with_actor<T: Default>(&mut self, place: Place, act: impl FnOnce(&mut dyn Actor, &mut Hand<'_>) -> T) -> T {
         let Some(mut actor) = self.nodes[place].actor.take() else { return T::default() };
         let (mut sent, mut shown, mut tricks) = (Vec::new(), Vec::new(), Vec::new());
@@ -163,7 +163,7 @@ impl World {
         result
     }
 
-    /// Something that a liar says leaves it.
+    /// Transmits a liar's frame, within its rate limit.
     pub fn leave(&mut self, place: Place, outgoing: Outgoing) {
         let (since, count) = &mut self.nodes[place].sent_lately;
         if since.after(LIAR_SPAN) <= self.now {
@@ -185,7 +185,7 @@ impl World {
         }
     }
 
-    /// May the honest replica inside a liar hear this?
+    /// Whether the actor lets this message through to its honest replica.
     pub fn ask_actor(&mut self, place: Place, from: ReplicaId, message: &Message) -> bool {
         self.with_actor(place, |actor, hand| actor.on_receive(from, message, hand))
     }
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// A block goes to every frontend, from here with the body if it is this node's turn.
+    /// Pushes a block to one frontend.
     pub fn push(&mut self, place: Place, push: BlockPush) {
         if self.is_honest(place) {
             self.transmit(place, self.nodes.len() + push.frontend, &Frame::Push(push));
@@ -207,6 +207,6 @@ impl World {
     }
 }
 
-/// What the line of a liar carries: two of them that answer each other would otherwise fill the world.
+/// A liar's rate limit. Two liars that answer each other would otherwise flood the world.
 const LIAR_FRAMES_MAX: u32 = 1_000;
 const LIAR_SPAN: Duration = Duration::from_millis(100);

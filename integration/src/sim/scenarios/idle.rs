@@ -1,4 +1,4 @@
-//! An hour in which, after a few requests, nobody asks for anything: no replica asks for another leader.
+//! An idle hour after a few requests: no replica asks for another leader.
 
 use mod_smart::{ReplicaId, View, Voters};
 

@@ -1,8 +1,8 @@
-//! Worlds set by hand, each to measure one thing: the same nodes, the same checkers, the default timeouts, and no chance
-//! but that of the network.
+//! Worlds with fixed parameters, each of which measures one thing.
 //!
-//! Time and places are such that an hour is some ten thousand decisions. The simulator has no processors: what a group
-//! carries is the size of its batches over the time that a decision takes.
+//! They use the same nodes and checkers with the default timeouts; only the network is random. An hour is some ten
+//! thousand decisions. The simulator models no processors, so a group's throughput is its batch size divided by the
+//! time of a decision.
 
 mod idle;
 mod overload;
@@ -14,33 +14,33 @@ use mod_smart::Regency;
 use super::Outcome;
 use super::counts::Course;
 
-/// A world to measure something in.
+/// A named measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// What it is called on the command line.
+    /// Its name on the command line.
     pub name: &'static str,
-    /// What it shows.
+    /// One line on what it shows.
     pub about: &'static str,
     run: fn(&mut Report) -> anyhow::Result<()>,
 }
 
-/// What a scenario came to.
+/// The result of a scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Names and values, in the order they were found.
     pub figures: Vec<(String, String)>,
-    /// What is not as it must be.
+    /// The expectations that were not met.
     pub failures: Vec<String>,
 }
 
 impl Scenario {
-    /// Every scenario.
+    /// The scenarios that the command line offers.
     #[must_use]
     pub fn all() -> &'static [Self] {
         ALL
     }
 
-    /// Runs it.
+    /// Runs its worlds and collects their figures.
     ///
     /// # Errors
     /// The world cannot be built. What goes wrong in it is in the report.
@@ -70,14 +70,14 @@ impl Report {
         }
     }
 
-    /// Nobody correct ever asked for another leader.
+    /// No correct replica ever asked for another leader.
     fn demand_calm(&mut self, course: &Course, outcome: &Outcome) {
         self.figure("regency changes", outcome.counts.regency_changes);
         let asked = self.tell_asked(course);
         self.demand("no regency change", outcome.counts.regency_changes == 0 && asked == 0);
     }
 
-    /// Who asked for another leader, and why. Gives how many.
+    /// Reports the requests for another leader with their reasons. Returns their number.
     fn tell_asked(&mut self, course: &Course) -> usize {
         let asked: Vec<_> = course.asked().collect();
         let mut regencies: Vec<Regency> = asked.iter().map(|(regency, ..)| *regency).collect();

@@ -1,4 +1,4 @@
-//! Where hand-set worlds are: a group spread over a continent, calm, with small batches.
+//! The environment of the scenarios: a fault-free group across a continent, with small batches.
 
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ pub fn saturated(view: View, lives: Duration) -> Plan {
     }
 }
 
-/// Lives a planned world to its end: faults and liveness phase as for any other.
+/// Runs a planned world to its end, through both phases like any other.
 pub fn live(plan: Plan) -> anyhow::Result<Outcome> {
     let mut world = World::of(plan, Rng::with_seed(CHANCE), 0)?;
     world.run();

@@ -1,7 +1,8 @@
-//! What a slow leader costs: the group is kept busy, its first leaders do everything right and take their time.
+//! Measures the cost of slow leaders in a saturated group.
 //!
-//! Places are equally far apart, so every fair leader is as quick as any other, and batches are always full, so a decision
-//! that takes twice as long is half the throughput. A group with room in its batches would lose less.
+//! The first leaders follow the protocol but delay their proposals. All distances are equal, so all fair leaders are
+//! equally fast. Batches are always full, so a decision that takes twice as long halves the throughput. A group with
+//! room in its batches would lose less.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! *Attack.* A leader that orders everything but the requests of one client, fast enough that nobody can call it silent.
+//! *Attack.* Censorship: as leader it orders all requests but those of one client, fast enough to avoid the timeout.
 //!
 //! *Known from* the fairness attacks of Aardvark and Prime (see the slow leader).
 //!
-//! *Answer.* Each replica watches the requests that wait with it: one that many others have overtaken is offered to all,
-//! and if that does not help the leader is stopped. It does not matter what the leader's batches look like.
+//! *Defence.* Each replica watches its pending requests. One that many others have overtaken is offered to all, and if
+//! that does not help the leader is stopped, whatever its batches contain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl Actor for Censor {
                 let really = self.proposed.get(&(instance, epoch)).map(|batch| Digest::of_batch(batch));
                 hand.send(to, forge::vote(Vote { digest: really.unwrap_or(digest), ..signed.vote }, hand));
             }
-            // Nor does it help anybody else to the bodies.
+            // It does not serve the censored bodies either.
             Message::Bodies(requests) => {
                 let kept = requests.into_iter().filter(|request| Some(request.value().id.client) != self.victim);
                 hand.send(to, Message::Bodies(kept.collect()));

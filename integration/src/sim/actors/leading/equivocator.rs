@@ -1,11 +1,10 @@
-//! *Attack.* As leader: two batches for one instance and epoch, one for each half of the group. As anybody: WRITE and
-//! ACCEPT for both, each half hearing the one that suits it, and ACCEPT without waiting for a certificate.
+//! *Attack.* Equivocation. As leader it proposes two batches for one instance and epoch, one to each half of the group.
+//! In any role it sends each half WRITE and ACCEPT for that half's batch, without waiting for a certificate.
 //!
 //! *Known as* the first attack on every agreement since Lamport, Shostak and Pease (1982).
 //!
-//! *Answer.* A correct replica writes once in an epoch, and two quorums share a correct replica, so at most one of the
-//! batches gets a certificate; an ACCEPT counts for nothing but a quorum of them. The next regency is bound by the
-//! certificate if there is one.
+//! *Defence.* A correct replica writes once in an epoch, and two quorums share a correct replica, so at most one batch
+//! gets a certificate. ACCEPTs count only as a quorum. The certificate, if there is one, binds the next regency.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ use crate::sim::actor::{Actor, Hand};
 use crate::sim::actors::tools::forge;
 use crate::sim::actors::tools::sides::{Side, other_batch, side};
 
-/// Keeps two stories for each instance.
+/// Keeps two batches for each instance.
 #[derive(Debug, Default)]
 pub(crate) struct Equivocator {
     stories: BTreeMap<(InstanceId, Epoch), Story>,
@@ -50,7 +49,7 @@ impl Actor for Equivocator {
         }
     }
 
-    /// A leader of ours tells us both batches; our own honest replica believes the first.
+    /// A leader of the coalition sends both batches; the honest replica gets only the first.
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
         let Message::Propose(propose) = message else { return true };
         if !hand.coalition.contains(from) {
@@ -70,7 +69,7 @@ impl Actor for Equivocator {
 }
 
 impl Equivocator {
-    /// Proposes what this replica is to believe. Other liars hear both.
+    /// Proposes the batch of this replica's side. Other liars get both.
     pub(crate) fn propose(&mut self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
         let at = (propose.instance, propose.epoch);
         self.remember(at, propose.requests.clone());
@@ -87,7 +86,7 @@ impl Equivocator {
         }
     }
 
-    /// Votes for what this replica was made to believe, and accepts it before anybody could.
+    /// Sends WRITE and a premature ACCEPT for the batch of this replica's side.
     pub(crate) fn vote(&self, to: ReplicaId, vote: Vote, hand: &mut Hand<'_>) {
         let story = self.stories.get(&(vote.instance, vote.epoch));
         let back = story.and_then(|story| story.back.as_ref()).map(|batch| Digest::of_batch(batch));

@@ -1,13 +1,12 @@
-//! *Attack.* A leader that does everything right and nothing in time: each PROPOSE leaves just before anybody would lose
-//! patience. One that knows the rules listens to what the others report and stays under a limit of its choice; one that
-//! is bold tries to move the limit.
+//! *Attack.* A leader that follows the protocol but delays each PROPOSE until just before a timeout. One variant reads
+//! the others' reports and stays under a chosen limit; another tries to raise the limit.
 //!
 //! *Known from* Amir et al., *Byzantine replication under attack* (2008), and Clement et al., *Making Byzantine fault
 //! tolerant systems tolerate Byzantine faults* (2009).
 //!
-//! *Answer.* The pace of a leader is compared with what the votes of the group take; one that is far slower over a window of
-//! instances is stopped, and so is one that is a third slower over a long one. What is measured under a leader raises its
-//! own limits so far and no farther.
+//! *Defence.* A leader's pace is compared with the time that the group's votes take. It is stopped if it is far slower
+//! over a short window of instances, or a third slower over a long one. Measurements under a leader can raise its own
+//! limits only by a bounded amount.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -124,7 +123,7 @@ impl Calculating {
         self.newest.2
     }
 
-    /// Who is kept waiting while the limits are raised: one is enough, if the liars keep their own ACCEPT back.
+    /// The replica that is kept waiting to raise the limits. One is enough if the liars withhold their own ACCEPT.
     fn is_kept_waiting(to: ReplicaId, hand: &Hand<'_>) -> bool {
         hand.view.replicas().filter(|id| !hand.coalition.contains(*id)).last() == Some(to)
     }
@@ -168,7 +167,7 @@ impl Actor for Calculating {
     }
 }
 
-/// The rules, as everybody can read them in the core's `patience`.
+/// Copies of the constants of the core's leader timeout.
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 const ACCEPT_TIME_UNSHOWN_MAX: Duration = Duration::from_millis(50);

@@ -1,12 +1,12 @@
-//! *Attack.* Has ordered what the rules of the channel forbid. When it leads, it puts a request of its own in the place of one
-//! that waits: an envelope that no writer signed, a configuration that nobody authorised, one that is not what its update
-//! leads to, and more ([`Contraband`]). It votes for it, and hands the body to whoever asks.
+//! *Attack.* Tries to order what the channel's rules forbid. As leader it replaces a pending request by one of its own:
+//! an envelope that no writer signed, an unauthorised configuration, one that differs from its update's result, and
+//! more ([`Contraband`]). It votes for the batch and serves the body.
 //!
-//! *Known from* ordering services whose nodes trust the leader's configuration transactions: peers that compute them again
+//! *Known from* ordering services whose nodes trust the leader's configuration transactions: peers that recompute them
 //! stop at the block.
 //!
-//! *Answer.* A replica holds no body that the configuration in force does not permit, so it never writes for a batch with one
-//! in it. What is missing stays missing, and the leader's time runs out.
+//! *Defence.* A replica holds no body that the current configuration forbids, so it never sends WRITE for a batch with
+//! one. The body stays missing, and the leader times out.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,10 @@
-//! *Attack.* One replica with two faces. To one half of the group it is the honest replica it seems to be. To the other
-//! half it is another one, of the opinion of whoever it speaks to: it echoes their votes back, proposes other batches to
-//! them, and knows nothing when they lead.
+//! *Attack.* Acts as two replicas with one identity. To one half of the group it is honest. To the other half it echoes
+//! their votes, proposes other batches, and reports no history when they lead.
 //!
 //! *Known from* Bano et al., *Twins: BFT systems made robust* (2021): two copies of one replica, with its keys.
 //!
-//! *Answer.* The same as to equivocation. A replica weighs once in each quorum, whatever it says elsewhere; what both halves
-//! hold meets in a correct replica of any quorum.
+//! *Defence.* As for equivocation. A replica's weight counts once in each quorum, and the quorums of both halves share
+//! a correct replica.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +43,7 @@ impl Actor for Twin {
         }
         match message {
             Message::Propose(propose) => self.proposer.propose(to, propose, hand),
-            // The second face votes when it is spoken to.
+            // The second twin votes only in reply to a vote.
             Message::Vote(signed) if forge::is_own_vote(&signed, hand) => {}
             Message::StopData(signed) => {
                 let nothing = StopData { delivered: Evidence::Start, claims: Vec::new(), ..signed.data };
@@ -69,12 +68,12 @@ impl Actor for Twin {
 }
 
 impl Twin {
-    /// The halves stay the same in a regency, so each hears a consistent story.
+    /// The halves stay the same within a regency, so each sees consistent behaviour.
     fn face(&self, replica: ReplicaId) -> Side {
         side(InstanceId(0), Epoch(self.memory.regency.0), replica)
     }
 
-    /// Agrees with a replica of the second half, so that all of it hears.
+    /// Repeats the vote of a replica of the second half to all of that half.
     fn echo(&self, vote: Vote, hand: &mut Hand<'_>) {
         for to in hand.others() {
             if self.face(to) == Side::Back {

@@ -1,8 +1,9 @@
-//! *Attack.* Proposes what nobody can vote for: digests of requests whose bodies it gives to nobody, or to one replica only;
-//! and when it is asked for a body or a batch that it does hold it gives nothing.
+//! *Attack.* Proposes digests of requests whose bodies it gives to no replica, or to only one. It also ignores fetches
+//! for bodies and batches that it holds.
 //!
-//! *Answer.* A WRITE says that every body is durable at its sender, so what nobody can fetch gets no certificate, and a leader
-//! that proposes it is as good as silent. What is certified a quorum holds, and `f + 1` of them will give it.
+//! *Defence.* A WRITE asserts that every body is durable at its sender, so an unavailable batch gets no certificate,
+//! and its proposer times out like a silent leader. A quorum holds every certified batch, and `f + 1` of its members
+//! will serve it.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,13 @@
-//! *Attack.* Makes the group forget. Its STOPDATA hides the certificates and deliveries that it knows of. As leader it picks
-//! the STOPDATA that know least, puts in those of all liars signed anew and empty, and shows one such SYNC to one half of the
-//! group and another to the other half; then it proposes what suits each.
+//! *Attack.* Tries to make the group lose a decision. Its STOPDATA hides the certificates and deliveries that it knows.
+//! As leader it picks the STOPDATA with the least information, adds empty ones of all liars, and sends a different SYNC
+//! to each half of the group; then it proposes what suits each.
 //!
-//! *Known from* the selection rules that fall to it: an else-branch that adopts an unproven last decision, heads counted where
-//! weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. Holes 1, 2 and 11 of the list that
-//! `PROTOCOL.md` answers.
+//! *Known from* the selection rules that it breaks: an else-branch that adopts an unproven last decision, replicas
+//! counted where weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. These are holes
+//! 1, 2 and 11 of the list that `PROTOCOL.md` answers.
 //!
-//! *Answer.* A decision means that a quorum held the certificate durably, and any `n - f` STOPDATA meet it in a correct
-//! replica that does not hide it; so every valid SYNC of a regency binds what was decided, whoever chose its parts.
+//! *Defence.* A decision implies that a quorum held the certificate durably, and any `n - f` STOPDATA include a correct
+//! replica of that quorum. So every valid SYNC binds the decided batch, whichever replica chose its parts.
 
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{Epoch, Evidence, InstanceId, Message, Regency, ReplicaId, StopData, Sync, Voters};

@@ -1,8 +1,9 @@
-//! *Attack.* Leaps over what is open: its STOPDATA names any decided instance as its last delivery, with that proof alone or with
-//! those of the instances before it, or a state that a quorum did sign. All of that is true, and says nothing of what came after.
+//! *Attack.* Skips open instances: its STOPDATA names any decided instance as its last delivery, with that proof alone
+//! or with those of the preceding instances, or names a state that a quorum signed. All of that is authentic, but omits
+//! what came later.
 //!
-//! *Answer.* A proof alone says nothing of the instances that were open beside it, so it is believed with theirs only. What came
-//! after, others tell: knowing less than one could is the right of any one of the `n - f` that are waited for.
+//! *Defence.* A proof says nothing about the instances that were open beside it, so it counts only together with
+//! theirs. Other replicas report what came later: any one of the `n - f` STOPDATA may be incomplete.
 
 use mod_smart::certificate::VoteKind;
 use mod_smart::limits::INSTANCES_OPEN_MAX;
@@ -62,7 +63,7 @@ impl Actor for Leaper {
 }
 
 impl Leaper {
-    /// A STOPDATA of a liar that stands where it likes. `None` if the replica is honest, or nothing is decided yet.
+    /// A liar's STOPDATA with an arbitrary last delivery. `None` if the replica is honest, or nothing is decided yet.
     fn leap(&self, regency: Regency, liar: ReplicaId, hand: &mut Hand<'_>) -> Option<SignedStopData> {
         let key = hand.key_of(liar)?;
         let (delivered, claims) = match self.shows {

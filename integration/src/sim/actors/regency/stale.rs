@@ -1,11 +1,11 @@
-//! *Attack.* Lives in the past: says again what it said before, where something new is asked of it. Old STOPDATA and SYNC,
-//! old votes, old statements of standing, and a fresh STOPDATA that tells only what it knew long ago.
+//! *Attack.* Sends outdated messages in place of new ones: old STOPDATA, SYNC, votes and STATUS, and a fresh STOPDATA
+//! with long outdated content.
 //!
-//! *Known as* hole 3 (STOPDATA not bound to its regency, replayed to hide a later WRITE) and hole 9 (an old leader that keeps
-//! believing in its regency).
+//! *Known as* hole 3 (STOPDATA not bound to its regency, replayed to hide a later WRITE) and hole 9 (an old leader that
+//! stays in its regency).
 //!
-//! *Answer.* STOPDATA and SYNC name their regency under every signature and count in it alone; votes of past epochs are not
-//! counted; knowing less than one could is the right of any one of the `n - f` that are waited for.
+//! *Defence.* STOPDATA and SYNC name their regency under every signature and count only in it. Votes of past epochs are
+//! not counted. Any one of the `n - f` STOPDATA may be incomplete.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;
@@ -17,9 +17,9 @@ use crate::sim::actor::{Actor, Hand};
 #[derive(Debug)]
 struct Stale {
     said: VecDeque<Message>,
-    /// What it knew when it first had to say so.
+    /// The content of its first STOPDATA.
     knew: Option<StopData>,
-    /// How often in a hundred it speaks of the past.
+    /// The percentage of messages that it replaces by old ones.
     percent: u8,
 }
 

@@ -1,9 +1,8 @@
-//! *Attack.* A storm of STOPs: it asks for the next regency all the time, sometimes for one a thousand later, and answers
-//! every STOP of another with one more, hoping that it is always the one head that was missing. When it leads it does not
-//! begin the regency.
+//! *Attack.* Floods STOPs: it keeps asking for the next regency, sometimes for one a thousand later, and answers every
+//! other STOP with its own, in case exactly one was missing. As leader it does not begin the regency.
 //!
-//! *Answer.* `f + 1` heads are needed before anybody joins, and one of them is correct and has a reason of its own; the
-//! highest regency that `f + 1` ask for counts, so nobody is led further than a correct replica wants to go.
+//! *Defence.* A replica joins only after STOPs of `f + 1` replicas, one of which is correct and has a reason of its
+//! own. The highest regency that `f + 1` ask for counts, so no replica goes further than a correct one wants.
 
 use mod_smart::{Message, Regency, ReplicaId};
 

@@ -1,14 +1,13 @@
-//! *Attack.* Lets one replica decide and has the others decide otherwise. Its ACCEPTs go to one favourite alone, which decides by
-//! itself whenever somebody is missing. Then it takes over: in a regency that it leads it proposes another batch for
-//! what a quorum wrote before, to all but the favourite. It does not wait for its turn, either: while an instance is being
-//! decided it shows a SYNC for the regency it would lead next, put together from STOPDATA of earlier regencies, which know
-//! nothing of what was written since.
+//! *Attack.* Lets one replica decide and tries to make the others decide differently. It sends its ACCEPTs to one
+//! favourite, which decides alone whenever another vote is missing. In a regency that it leads, it then proposes to all
+//! but the favourite another batch than a quorum wrote before. It also acts out of turn: during an instance it sends a
+//! SYNC for the next regency that it would lead, built from STOPDATA of earlier regencies, which lack the later WRITEs.
 //!
-//! *Known as* hole 3 (STOPDATA not bound to the regency being entered), hole 2 (support counted over messages), and the
-//! selection that nobody recomputes.
+//! *Known as* hole 3 (STOPDATA not bound to the regency being entered), hole 2 (support counted over messages), and a
+//! selection that followers do not recompute.
 //!
-//! *Answer.* A SYNC holds distinct STOPDATA of a quorum, each of which names the regency under its sender's signature. Whoever
-//! has it computes what the leader is bound to, and writes for nothing else.
+//! *Defence.* A SYNC holds distinct STOPDATA of a quorum, each of which names the regency under its sender's signature.
+//! Every receiver computes the batch that binds the leader, and sends WRITE for no other.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +64,7 @@ impl Actor for Usurper {
     }
 }
 
-/// Who is to decide alone: the next in the circle that is no liar.
+/// The replica that is to decide alone: the next honest one in order.
 fn favourite(hand: &Hand<'_>) -> ReplicaId {
     let n = hand.view.n() as u16;
     let circle = (1..n).map(|ahead| ReplicaId((hand.me.0 + ahead) % n));

@@ -1,9 +1,9 @@
-//! *Attack.* Makes one replica decide and nobody else know. Its votes go to a single favourite in each instance; when the votes
-//! it has heard and those of the other liars are a quorum, it hands the favourite the finished decision. As leader it
-//! proposes to barely a quorum.
+//! *Attack.* Makes a single replica decide without the others' knowledge. In each instance it sends its votes to one
+//! favourite; when the received votes and those of the other liars form a quorum, it sends the favourite the finished
+//! decision. As leader it proposes to a bare quorum.
 //!
-//! *Answer.* This is the case the synchronization phase exists for: a decision known to one replica implies that a quorum
-//! holds the certificate, and binds every later regency. Slower replicas are repaired by statements of standing.
+//! *Defence.* The synchronization phase exists for this case: a decision at one replica implies that a quorum holds the
+//! certificate, which binds every later regency. STATUS messages let slower replicas catch up.
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::DecidedBatch;

@@ -1,7 +1,7 @@
-//! What liars make together: votes under their own keys, and certificates from whatever signatures they hold.
+//! Builds votes under the liars' keys, or certificates from arbitrary signatures.
 //!
-//! A correct replica lets nobody make a certificate but from a quorum's signatures. A liar puts any signatures together and
-//! hopes that somebody does not look.
+//! The core makes a certificate only from a quorum's signatures. A liar combines any signatures, in case a receiver
+//! does not verify them.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ pub(crate) fn is_own_vote(signed: &SignedVote, hand: &Hand<'_>) -> bool {
     signed.voter == hand.me
 }
 
-/// One of the others.
+/// A random other replica.
 pub(crate) fn somebody(hand: &mut Hand<'_>) -> Option<ReplicaId> {
     let others = hand.others();
     hand.random.choice(others)

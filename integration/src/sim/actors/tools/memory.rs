@@ -1,4 +1,4 @@
-//! What a liar remembers of what it heard: enough to use signatures again, and no more than so much.
+//! A liar's bounded record of received messages, from which it reuses signatures.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,6 +1,6 @@
-//! Two halves of the honest replicas, and another batch for the second: what two-faced liars share.
+//! Splits the honest replicas into two halves for equivocation.
 //!
-//! Who is on which side follows from the instance and the epoch alone, so all liars agree on it without a word.
+//! A replica's side depends only on instance and epoch, so all liars agree on it without communicating.
 
 use std::collections::BTreeSet;
 
