@@ -1,8 +1,8 @@
-//! A group and its clients in virtual time: the core and the block cutter as they are, frontends' rules, and a network that is
-//! nothing but distances, unless more is asked for.
+//! Simulates a fault-free group with its clients, to measure latency.
 //!
-//! Unlike [`crate::sim`], nothing goes wrong here: what is measured is how long a request takes. Nothing reads a clock, and all
-//! chance comes from one number, so a world that is run twice comes to the same hash.
+//! It runs the real core and block cutter and the frontends' rule of finality in virtual time. The network has only
+//! distances, unless more is configured. Unlike [`crate::sim`] it injects no faults. Nothing reads a clock, and all
+//! randomness comes from one seed, so two runs have the same hash.
 
 mod client;
 mod core_node;
@@ -21,20 +21,19 @@ use blockcutter::BundleBuilder;
 use fastrand::Rng;
 use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
 
+use crate::sim::channel::genesis::{channel, envelope};
+use crate::sim::keys::{Key, checksum};
+use crate::sim::plan::GROUP;
 use client::{Client, Rule};
 use core_node::CoreNode;
 use frame::Frame;
 use future::Future;
 use links::{Links, Place};
-use node::{Node, Wish};
+use node::{Effect, Node};
 pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
 use step_node::StepNode;
 
-use crate::sim::genesis::{channel, envelope};
-use crate::sim::keys::{Key, checksum};
-use crate::sim::plan::GROUP;
-
-/// What became of a world.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     /// For each client, how long its requests took, in milliseconds, in the order of the answers.
@@ -45,10 +44,10 @@ pub struct Outcome {
     pub hash: u64,
 }
 
-/// Lives one world to its end.
+/// Runs one world to its end.
 ///
 /// # Errors
-/// The deployment is none that its engine knows, or something happened that cannot in a world without faults.
+/// The engine does not support the deployment, or something happened that is impossible without faults.
 pub fn run(setup: &Setup) -> anyhow::Result<Outcome> {
     let mut world = World::new(setup)?;
     world.live();
@@ -138,16 +137,16 @@ impl<'a> World<'a> {
                 Happening::Read(from, to, frame) => self.read(from, to, frame),
                 Happening::Wake(place) => self.wake(place),
                 Happening::Synced(place) => {
-                    let mut wishes = Vec::new();
-                    self.nodes[place].synced(at, &mut wishes);
-                    self.grant(place, wishes);
+                    let mut effects = Vec::new();
+                    self.nodes[place].synced(at, &mut effects);
+                    self.grant(place, effects);
                 }
                 Happening::Ask(client) => self.ask(client),
             }
         }
     }
 
-    /// A place reads what has come when it has read all that came before.
+    /// A place processes a frame after all that arrived before it.
     fn arrive(&mut self, from: Place, to: Place, frame: Frame) {
         let cost = &self.setup.cost;
         let takes = cost.message + cost.verify * frame.signatures() + cost.envelope * frame.envelopes();
@@ -161,9 +160,9 @@ impl<'a> World<'a> {
     fn read(&mut self, from: Place, to: Place, frame: Frame) {
         self.hash = checksum(self.hash, &[self.now.0, from as u64, to as u64].map(u64::to_be_bytes).concat());
         let Some(node) = self.nodes.get_mut(to) else { return self.client_hears(from, to, frame) };
-        let mut wishes = Vec::new();
-        node.hear(self.now, from, frame, &mut wishes);
-        self.grant(to, wishes);
+        let mut effects = Vec::new();
+        node.receive(self.now, from, frame, &mut effects);
+        self.grant(to, effects);
     }
 
     fn client_hears(&mut self, from: Place, to: Place, frame: Frame) {
@@ -181,15 +180,15 @@ impl<'a> World<'a> {
     fn wake(&mut self, place: Place) {
         self.waking[place] = None;
         if let Some(node) = self.nodes.get_mut(place) {
-            let mut wishes = Vec::new();
+            let mut effects = Vec::new();
             if node.deadline().is_some_and(|deadline| deadline <= self.now) {
-                node.wake(self.now, &mut wishes);
+                node.wake(self.now, &mut effects);
             }
-            return self.grant(place, wishes);
+            return self.grant(place, effects);
         }
         let asked = self.clients[place - self.nodes.len()].on_wake(self.now);
-        let wish = asked.map(|(replica, number)| Wish::Send(replica, Frame::FetchBody(number)));
-        self.grant(place, wish.into_iter().collect());
+        let effect = asked.map(|(replica, number)| Effect::Send(replica, Frame::FetchBody(number)));
+        self.grant(place, effect.into_iter().collect());
     }
 
     fn plan_wake(&mut self, place: Place) {
@@ -204,17 +203,17 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Does what a place wants. What it sends leaves when it has done the work before it.
-    fn grant(&mut self, place: Place, wishes: Vec<Wish>) {
-        for wish in wishes {
-            match wish {
-                Wish::Worked(takes) => self.work(place, takes),
-                Wish::Send(to, frame) => {
+    /// Performs a place's effects. A frame leaves when the work before it is done.
+    fn grant(&mut self, place: Place, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Worked(takes) => self.work(place, takes),
+                Effect::Send(to, frame) => {
                     self.work(place, self.setup.cost.message);
                     let at = self.links.arrival(self.busy[place].max(self.now), place, to, frame.size());
                     self.future.at(at, Happening::Arrive(place, to, frame));
                 }
-                Wish::Sync => self.future.at(self.now.after(self.setup.cost.sync), Happening::Synced(place)),
+                Effect::Sync => self.future.at(self.now.after(self.setup.cost.sync), Happening::Synced(place)),
             }
         }
         self.plan_wake(place);
@@ -254,9 +253,9 @@ impl<'a> World<'a> {
         let id = RequestId { client: Asker::Frontend(client.id), session: SessionId(1), sequence: client.sequence };
         client.sequence = client.sequence.next();
         let request = Request { id, body }.seal(GROUP, &Key::frontend(client.id));
-        let mut wishes = vec![Wish::Worked(self.setup.cost.sign)];
-        wishes.extend((0..self.nodes.len()).map(|to| Wish::Send(to, Frame::Request(request.clone()))));
-        self.grant(self.nodes.len() + number, wishes);
+        let mut effects = vec![Effect::Worked(self.setup.cost.sign)];
+        effects.extend((0..self.nodes.len()).map(|to| Effect::Send(to, Frame::Request(request.clone()))));
+        self.grant(self.nodes.len() + number, effects);
     }
 
     fn into_outcome(self) -> anyhow::Result<Outcome> {

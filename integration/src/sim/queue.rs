@@ -1,4 +1,4 @@
-//! What will happen, in the order of virtual time. What is due at one time happens in the order it was planned in.
+//! The event queue, ordered by virtual time. Events that are due at the same time keep their order of insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,17 +11,16 @@ use mod_smart::{Answer, Digest, RequestId, StableCheckpoint, Time};
 use replica_host::checkpoint::Checkpoint;
 
 use super::actor::{BlockPush, Outgoing};
-use super::nemesis::Relief;
 
 /// A replica (`0..n`) or a frontend (from `n` on).
 pub type Place = usize;
 
-/// Which run of a replica's process something belongs to: what was planned in an earlier one does not happen any more.
+/// The incarnation of a node's process. Events that were planned for an earlier one are dropped.
 pub type Life = u32;
 
-/// Something that happens.
+/// An event of the simulation.
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(crate) enum Happening {
     Frame {
         from: Place,
         to: Place,
@@ -48,38 +47,48 @@ pub(super) enum Happening {
     Upgrade,
     ClientLies,
     Fault,
-    /// In a young group somebody's words are held back, and then its disk is lost.
+    /// In a new group a replica's messages are delayed, and then its disk is lost.
     YoungLoss(Option<Place>),
     Relief(Relief),
     /// The end of the liveness phase may have been reached.
     Settled,
 }
 
+/// The end of a temporary fault.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Relief {
+    Cuts,
+    Calm,
+    Disk(Place),
+    /// A disk that has skipped syncs loses power now.
+    LyingDisk(Place),
+}
+
 /// A checkpoint on its way to the disk.
 #[derive(Debug)]
-pub(super) struct Saving {
+pub(crate) struct Saving {
     pub checkpoint: Checkpoint,
 }
 
 /// A state that was taken over from others.
 #[derive(Debug)]
-pub(super) struct Installing {
+pub(crate) struct Installing {
     pub stable: StableCheckpoint,
     pub checkpoint: Checkpoint,
 }
 
 /// What travels over a link.
 #[derive(Clone, Debug)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     /// Between replicas.
     Message(Bytes),
     /// A sealed request of a frontend.
     Submit(Bytes),
     /// To a frontend.
     Answer(RequestId, Digest, Answer),
-    /// "I lack the blocks from this number on."
+    /// Asks for the blocks from this number on.
     Follow(u64),
-    /// "I lack the body of this block."
+    /// Asks for the body of this block.
     FetchBody(u64),
     /// A signed header, perhaps with the body.
     Push(BlockPush),
@@ -96,8 +105,8 @@ impl Frame {
     }
 }
 
-/// A block as all who hold it share it.
-pub(super) type SharedBlock = Rc<CutBlock>;
+/// A block, shared by all its holders.
+pub(crate) type SharedBlock = Rc<CutBlock>;
 
 #[derive(Debug)]
 struct Planned {
@@ -125,9 +134,8 @@ impl Ord for Planned {
     }
 }
 
-/// The future.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     planned: BinaryHeap<Planned>,
     count: u64,
 }

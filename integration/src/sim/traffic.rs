@@ -1,10 +1,10 @@
-//! Frames on their way between places, and what a node looks at before its replica hears one.
+//! Carries frames over the network to the checks that precede a replica.
 
 use blockcutter::Verification;
 use bytes::Bytes;
 use mod_smart::{Event, Message, ReplicaId, Request, Sealed};
 
-use super::checkers::{Observation, Standing};
+use super::checkers::{Health, Observation};
 use super::keys::{Keys, checksum};
 use super::node::describe;
 use super::plan::GROUP;
@@ -12,7 +12,7 @@ use super::queue::{Frame, Happening, Place};
 use super::world::World;
 
 impl World {
-    /// Something comes out of a link.
+    /// A frame arrives at the end of a link.
     pub fn arrive(&mut self, from: Place, to: Place, frame: Frame) {
         self.load.0 -= 1;
         self.load.1 -= frame.size();
@@ -24,7 +24,7 @@ impl World {
             return;
         }
         if node.is_paused {
-            // A socket holds so much, and then its sender's queue, and then nothing.
+            // The socket's buffer and the sender's queue are bounded; further frames are lost.
             if node.inbox.len() < INBOX_MAX {
                 node.inbox.push_back((from, frame));
             }
@@ -38,7 +38,7 @@ impl World {
         match frame {
             Frame::Message(bytes) => self.take_message(place, from, bytes),
             Frame::Submit(bytes) => {
-                if !self.plan.doors.is_open(place, from - self.nodes.len(), self.now) {
+                if !self.plan.access.is_open(place, from - self.nodes.len(), self.now) {
                     return;
                 }
                 let Ok(request) = Sealed::<Request>::open(bytes, GROUP, &Keys) else { return };
@@ -46,7 +46,7 @@ impl World {
                     return;
                 }
                 self.nodes[place].remember(&request);
-                self.hear(place, Event::Request(request));
+                self.receive(place, Event::Request(request));
             }
             Frame::Follow(number) => self.push_from(place, from, number),
             Frame::FetchBody(number) => self.push_body(place, from, number),
@@ -54,14 +54,14 @@ impl World {
         }
     }
 
-    /// What a node checks of a message before its replica hears it: bodies as if their clients had sent them.
+    /// Validates a message before the replica gets it. Bodies are checked as if their clients had sent them.
     fn is_passable(&mut self, place: Place, message: &Message) -> bool {
         let Message::Bodies(requests) = message else { return true };
         requests.iter().all(|request| self.may_hold(place, request))
     }
 
-    /// Does the configuration in force at this node permit the body? What names a later one than that is lost here: the node
-    /// program lets it wait, and who sends it must not rely on that.
+    /// Whether this node's current configuration permits the body. A body that names a later configuration is dropped
+    /// here. The product lets it wait, but a sender must not rely on that.
     fn may_hold(&mut self, place: Place, request: &Sealed<Request>) -> bool {
         let Some(process) = &self.nodes[place].process else { return false };
         let sequence = process.application.config().map_or(0, |config| config.sequence());
@@ -88,7 +88,7 @@ impl World {
                 self.trace.note(self.now, [1, place as u64, from as u64, sum], || {
                     format!("{place} < {from}  rejected: {error}")
                 });
-                if !self.scene().is_faulty(sender) && self.standings[place] != Standing::Liar {
+                if !self.scene().is_faulty(sender) && self.health[place] != Health::Liar {
                     self.fail(
                         "certificate",
                         format!("a message of replica {sender}, which is correct, is refused: {error}"),
@@ -101,11 +101,11 @@ impl World {
         trace.note(self.now, [2, place as u64, from as u64, sum], || {
             format!("{place} < {from}  {}", describe(message.value()))
         });
-        self.observe(&Observation::Heard(self.nodes[place].me, &message));
+        self.observe(&Observation::Received(self.nodes[place].me, &message));
         if self.nodes[place].actor.is_some() && !self.ask_actor(place, sender, message.value()) {
             return;
         }
-        self.hear(place, Event::Message(message));
+        self.receive(place, Event::Message(message));
     }
 
     /// Sends a frame over a link.
@@ -118,5 +118,5 @@ impl World {
     }
 }
 
-/// Frames that a node which does not run can be owed.
+/// Frames that are buffered for a node that is not running.
 const INBOX_MAX: usize = 4_000;

@@ -1,4 +1,4 @@
-//! One world: its state, its clock, and what happens next.
+//! The state of a simulated world, with its event loop.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,27 +11,26 @@ use fabric_channel::ChannelConfig;
 use fastrand::Rng;
 use mod_smart::{Digest, Event, InstanceId, Regency, ReplicaId, RequestId, Time, Voters};
 
-use super::checkers::{self, Checker, Observation, Scene, Standing, Violation};
+use super::Outcome;
+use super::channel::genesis;
+use super::checkers::{self, Checker, Health, Observation, Scene, Violation};
+use super::clients::frontend::Frontend;
+use super::clients::liar::LiarClient;
 use super::counts::{Counts, Course};
-use super::frontend::Frontend;
-use super::liar_client::LiarClient;
-use super::nemesis::Nemesis;
+use super::faults::{Nemesis, Upgrade};
 use super::network::Network;
 use super::node::Node;
 use super::plan::{Options, Plan};
 use super::queue::{Happening, Life, Place, Queue, SharedBlock};
 use super::trace::Trace;
-use super::upgrade::Upgrade;
-use super::{Outcome, genesis};
 
-/// Everything there is.
-pub(super) struct World {
+pub(crate) struct World {
     pub plan: Plan,
     pub now: Time,
     pub queue: Queue,
     pub network: Network,
     pub nodes: Vec<Node>,
-    pub standings: Vec<Standing>,
+    pub health: Vec<Health>,
     pub frontends: Vec<Frontend>,
     pub liar_client: Option<LiarClient>,
     pub nemesis: Nemesis,
@@ -53,28 +52,28 @@ pub(super) struct World {
     pub trace: Trace,
     checkers: Vec<Box<dyn Checker>>,
     course: Option<Course>,
-    /// Requests of correct clients that nobody correct has executed, with what tells their bodies apart.
+    /// Requests of correct clients that no correct replica has executed, with the checksums of their bodies.
     pub outstanding: BTreeMap<RequestId, u64>,
-    /// Where everybody must come to: a decision and a height.
+    /// The decision and the height that all must reach.
     pub goal: Option<(InstanceId, u64)>,
     /// Frames under way, and their bytes.
     pub load: (usize, usize),
     pub violation: Option<Violation>,
 }
 
-/// The two halves of a run.
+/// The phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// Anything may go wrong.
+pub(crate) enum Phase {
+    /// Faults are injected.
     Safety,
-    /// Nothing does any more, except that liars lie. Since this time.
+    /// Since this time no faults are injected; liars continue.
     Liveness(Time),
-    /// All is well.
+    /// The goal is reached.
     Settled,
 }
 
 impl World {
-    /// The world that a seed stands for.
+    /// The world of a seed.
     pub fn new(options: &Options) -> anyhow::Result<Self> {
         let mut random = Rng::with_seed(options.seed ^ 0x00b1_7e5a_dd1e_5eed);
         let plan = Plan::of(options, &mut random)?;
@@ -83,7 +82,7 @@ impl World {
         Ok(world)
     }
 
-    /// A planned world. What the plan leaves to chance comes from `random`.
+    /// The world of a plan. All further randomness comes from `random`.
     pub fn of(plan: Plan, mut random: Rng, lines: usize) -> anyhow::Result<Self> {
         let fork = |random: &mut Rng| Rng::with_seed(random.u64(..));
         let n = plan.view.n();
@@ -107,9 +106,9 @@ impl World {
             let session = plan.clocks.session(n + at, beginning_at);
             Frontend::new(at, plan.view.clone(), genesis, (session, plan.frontend_window))
         };
-        let standing = |me| if coalition.contains(me) { Standing::Liar } else { Standing::Correct };
+        let health = |me| if coalition.contains(me) { Health::Liar } else { Health::Correct };
         let mut world = Self {
-            standings: plan.view.replicas().map(standing).collect(),
+            health: plan.view.replicas().map(health).collect(),
             frontends: (0..plan.frontends).map(frontend).collect(),
             liar_client: (random.u8(..4) == 0 && plan.may_client_lie || plan.liar_names > 1)
                 .then(|| LiarClient::new(plan.liar_names, fork(&mut random))),
@@ -185,7 +184,7 @@ impl World {
         }
     }
 
-    /// Lives to the end: both phases have passed, or something was seen that must not be. A panic is such a thing.
+    /// Runs until both phases have passed or a property is violated. A panic is a violation.
     pub fn run(&mut self) {
         let lived = catch_unwind(AssertUnwindSafe(|| self.live()));
         if let Err(panic) = lived {
@@ -222,7 +221,7 @@ impl World {
                 for (here, there) in [(a, b), (b, a)] {
                     let peer = ReplicaId(there as u16);
                     if self.nodes[here].is_up() && self.nodes[there].is_up() {
-                        self.hear(here, Event::Connected(peer));
+                        self.receive(here, Event::Connected(peer));
                     }
                 }
             }
@@ -252,15 +251,15 @@ impl World {
         }
     }
 
-    /// Is this the running, unpaused process that something was planned for? What a paused one misses it makes up for when it
-    /// goes on.
+    /// Whether this incarnation of the process is running and not paused. A paused one catches up on missed events when
+    /// it resumes.
     pub fn is_alive(&self, place: Place, life: Life) -> bool {
         self.nodes[place].life == life && self.nodes[place].is_up()
     }
 
     pub fn scene(&self) -> Scene<'_> {
         let (view, window) = (&self.plan.view, self.plan.limits.instances_open_max);
-        Scene { view, window, now: self.now, standings: &self.standings }
+        Scene { view, window, now: self.now, health: &self.health }
     }
 
     /// Shows something to the checkers.
@@ -272,7 +271,7 @@ impl World {
             course.observe(self.now, seen);
         }
         let (view, window) = (&self.plan.view, self.plan.limits.instances_open_max);
-        let scene = Scene { view, window, now: self.now, standings: &self.standings };
+        let scene = Scene { view, window, now: self.now, health: &self.health };
         if let Some(violation) = checkers::observe(&mut self.checkers, &scene, seen) {
             self.fail(violation.property, violation.what);
         }
@@ -291,7 +290,6 @@ impl World {
         }
     }
 
-    /// What became of it.
     pub fn into_outcome(mut self) -> Outcome {
         self.counts.time = self.now.0;
         self.counts.events = self.trace.events();
@@ -301,13 +299,13 @@ impl World {
         Outcome { counts: self.counts, violation, hash, story, course: self.course }
     }
 
-    /// Who is neither a liar nor without a working memory.
-    pub fn is_believed(&self, place: Place) -> bool {
-        self.standings[place] != Standing::Liar
+    /// Whether the node is no liar. It may have lost its disk.
+    pub fn is_honest(&self, place: Place) -> bool {
+        self.health[place] != Health::Liar
     }
 }
 
-/// Ten replicas under load, liars among them, come to a tenth of it.
+/// Ten replicas under load, liars among them, reach a tenth of this.
 const HAPPENINGS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// Nodes of a new group start within so many microseconds.

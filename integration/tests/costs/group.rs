@@ -1,46 +1,17 @@
-//! Four replicas that decide, without disk and network: what they say is handed over as bytes, what they write is encoded.
+//! Four replicas without disk or network. Their messages and records are still encoded, as in the product.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
 use std::time::Duration;
 
 use bytes::Bytes;
+use integration::sim::keys::{Key, Keys};
 use mod_smart::{
-    Action, Client, Event, Keyring, Limits, Message, Recipients, Replica, ReplicaId, Request, RequestId, Sealed,
-    Sequence, SessionId, Signature, Signer, Time, View,
+    Action, Event, Limits, Message, Replica, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, View,
 };
-use sha2::Digest as _;
+use replica_host::replica::actions::{Links, Peers};
 
 use super::input::{FRONTEND, GROUP};
-
-/// Signatures that are hashes: they cost no allocation and a different content has a different one.
-pub struct Key(pub Client);
-
-impl Signer for Key {
-    fn sign(&self, message: &[u8]) -> Signature {
-        let (kind, name) = match self.0 {
-            Client::Frontend(frontend) => (0, frontend.0),
-            Client::Replica(replica) => (1, [replica.0 as u8; 32]),
-        };
-        let hash = sha2::Sha256::new().chain_update([kind]).chain_update(name).chain_update(message).finalize();
-        let mut signature = [0; 64];
-        signature[..32].copy_from_slice(&hash);
-        Signature(signature)
-    }
-}
-
-/// Knows everybody.
-struct Keys;
-
-impl Keyring for Keys {
-    fn verify_replica(&self, replica: ReplicaId, message: &[u8], signature: &Signature) -> bool {
-        Key(Client::Replica(replica)).sign(message) == *signature
-    }
-
-    fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
-        Key(client).sign(message) == *signature
-    }
-}
 
 /// A request of the frontend with that number.
 pub fn request(number: u64, body: Bytes) -> Request {
@@ -60,7 +31,7 @@ pub struct Group {
     // These have room enough from the start: what is measured are the replicas.
     arriving: VecDeque<(ReplicaId, Arriving)>,
     /// What replicas say to themselves, which is there before anything else.
-    own: VecDeque<(ReplicaId, Sealed<Message>)>,
+    own: VecDeque<(ReplicaId, Event)>,
     actions: Vec<Action>,
     now: Time,
     delivered: usize,
@@ -99,8 +70,8 @@ impl Group {
     }
 
     fn next_event(&mut self) -> Option<(ReplicaId, Event)> {
-        if let Some((me, message)) = self.own.pop_front() {
-            return Some((me, Event::Message(message)));
+        if let Some(own) = self.own.pop_front() {
+            return Some(own);
         }
         let (to, arriving) = self.arriving.pop_front()?;
         let event = match arriving {
@@ -116,27 +87,35 @@ impl Group {
         match action {
             Action::Persist(record) => drop(black_box(record.encode_in_parts())),
             Action::Sign(to, statement) => {
-                let message = statement.sign(GROUP, me, &Key(Client::Replica(me)));
-                self.send(me, to, message);
+                let message = statement.sign(GROUP, me, &Key::vote(me));
+                MemberLinks { group: self, me }.send(to, message);
             }
-            Action::Send(to, message) => self.send(me, to, message),
+            Action::Send(to, message) => MemberLinks { group: self, me }.send(to, message),
             Action::Answer(..) => {}
             Action::Deliver(decision) => self.delivered += black_box(decision).requests.len(),
             other => panic!("not of the normal phase: {other:?}"),
         }
     }
+}
 
-    fn send(&mut self, me: ReplicaId, to: Recipients, message: Message) {
+struct MemberLinks<'a> {
+    group: &'a mut Group,
+    me: ReplicaId,
+}
+
+impl Links for MemberLinks<'_> {
+    fn me(&self) -> ReplicaId {
+        self.me
+    }
+
+    fn transmit(&mut self, peers: Peers, message: &Message) {
         let bytes = message.encode();
-        let to_me = to == Recipients::All || to == Recipients::One(me);
-        for index in 0..self.replicas.len() {
-            let peer = ReplicaId(index as u16);
-            if peer != me && (!matches!(to, Recipients::One(_)) || to == Recipients::One(peer)) {
-                self.arriving.push_back((peer, Arriving::Message(me, bytes.clone())));
-            }
+        for peer in self.group.view.replicas().filter(|peer| peers.contains(*peer)) {
+            self.group.arriving.push_back((peer, Arriving::Message(self.me, bytes.clone())));
         }
-        if to_me {
-            self.own.push_back((me, message.loop_back(me)));
-        }
+    }
+
+    fn loop_back(&mut self, event: Event) {
+        self.group.own.push_back((self.me, event));
     }
 }

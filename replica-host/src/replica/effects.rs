@@ -8,6 +8,7 @@ use mod_smart::{Action, Event, GroupId, InstanceId, Message, Misbehaviour, Recip
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::actions::{Links, Peers};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
 use super::misbehaviour::MisbehaviourCounts;
 use super::own_requests::OwnRequests;
@@ -22,7 +23,7 @@ pub(super) struct Performer<A: Application> {
     pub me: ReplicaId,
     pub vote_key: Arc<VoteKey>,
     pub mesh: MeshHandle,
-    /// Carries what the replica says to itself.
+    /// The replica's queue for its own events.
     pub own: mpsc::Sender<Event>,
     pub clients: Arc<dyn Clients>,
     pub serving: Serving,
@@ -44,15 +45,15 @@ pub(super) struct Inputs<C> {
     pub orphans: mpsc::Receiver<Sealed<Request>>,
 }
 
-/// How long after a request of ours it is sent again, if our own replica does not hold it.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The interval at which own requests are submitted again while the local replica does not hold them.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<A: Application> Performer<A> {
     /// Runs until the disk thread has ended.
     pub(super) async fn run(&mut self, application: &mut A, inputs: &mut Inputs<A::Control>) -> Result<(), A::Fault> {
-        let mut ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+        let mut retry_at = Instant::now() + RETRY_INTERVAL;
         loop {
-            let timer = self.progress.due().min(ask_again);
+            let timer = self.progress.due().min(retry_at);
             let timer = application.deadline().map_or(timer, |due| due.min(timer));
             tokio::select! {
                 Some(control) = inputs.control.recv() => {
@@ -69,12 +70,12 @@ impl<A: Application> Performer<A> {
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 () = tokio::time::sleep_until(timer) => {
                     application.on_timer().into_iter().for_each(|body| self.request(body));
-                    if ask_again <= Instant::now() {
-                        // Our replica offers to the others what it holds.
+                    if retry_at <= Instant::now() {
+                        // The local replica offers the requests that it holds to the others.
                         for request in self.own_requests.not_held() {
-                            self.tell_ourselves(Event::Request(request));
+                            self.loop_back(Event::Request(request));
                         }
-                        ask_again = Instant::now() + ASKED_AGAIN_AFTER;
+                        retry_at = Instant::now() + RETRY_INTERVAL;
                     }
                     if self.progress.is_wanted() {
                         self.request(application.no_op());
@@ -98,7 +99,7 @@ impl<A: Application> Performer<A> {
             Action::Deliver(decision) => {
                 application.deliver(decision).await?;
                 if let Some(hand_over) = application.take_hand_over() {
-                    self.tell_ourselves(hand_over);
+                    self.loop_back(hand_over);
                 }
             }
             Action::DeliverTentatively(tentative) => application.deliver_tentatively(&tentative).await?,
@@ -128,44 +129,14 @@ impl<A: Application> Performer<A> {
         self.mesh.group()
     }
 
-    /// The mesh keeps its own bounds; what it drops is sent again when the receiver says where it stands. What we say to
-    /// ourselves goes the same way as what others say: as an event.
-    fn send(&mut self, to: Recipients, message: Message) {
-        if let Message::FetchChunk(instance, _) = message
-            && instance > self.transferring
-        {
-            self.transferring = instance;
-            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
-        }
-        match to {
-            Recipients::One(peer) if peer == self.me => {
-                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
-            }
-            Recipients::One(peer) => self.mesh.send(peer, &message.encode()),
-            Recipients::Others => self.mesh.send_others(&message.encode()),
-            Recipients::All => {
-                self.mesh.send_others(&message.encode());
-                self.tell_ourselves(Event::Message(message.loop_back(self.me)));
-            }
-        }
-    }
-
-    /// The protocol bounds what a replica says to itself, so a full queue is a mistake of ours; its repair is the same as
-    /// after a loss.
-    fn tell_ourselves(&self, event: Event) {
-        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
-            tracing::error!("the replica does not hear itself: its own queue is full or closed");
-        }
-    }
-
-    /// Asks the group for something as a client of our own. A copy that is lost is offered again by the replica, in
-    /// whose pending requests it is.
+    /// Submits a request with this replica as the client. If a copy is lost, the replica offers it again from its
+    /// pending requests.
     fn request(&mut self, body: Bytes) {
         let requests = self.own_requests.ask(self.group(), &*self.vote_key, body);
         self.submit(requests);
     }
 
-    /// A client was told that this is held, and its session ended before it was ordered.
+    /// Resubmits a request that was acknowledged, and whose session ended before it was ordered.
     fn take_over(&mut self, orphan: Sealed<Request>) {
         self.taken_over += 1;
         if self.taken_over.is_power_of_two() {
@@ -179,7 +150,7 @@ impl<A: Application> Performer<A> {
         self.submit(requests);
     }
 
-    /// The group takes nothing more in the session of our own requests.
+    /// Replaces this replica's own client session, which the group has ended.
     fn begin_session(&mut self) {
         tracing::info!("the group has ended this node's own session as a client; a new one begins");
         let requests = self.own_requests.begin_session(session_of_now(), self.group(), &*self.vote_key);
@@ -190,7 +161,35 @@ impl<A: Application> Performer<A> {
         for request in requests {
             // One by one: together they can be longer than a frame.
             self.send(Recipients::Others, Message::Bodies(vec![request.clone()]));
-            self.tell_ourselves(Event::Request(request));
+            self.loop_back(Event::Request(request));
+        }
+    }
+}
+
+impl<A: Application> Links for Performer<A> {
+    fn me(&self) -> ReplicaId {
+        self.me
+    }
+
+    /// The mesh has its own bounds. A message that it drops is sent again when the receiver reports its status.
+    fn transmit(&mut self, peers: Peers, message: &Message) {
+        if let Message::FetchChunk(instance, _) = *message
+            && instance > self.transferring
+        {
+            self.transferring = instance;
+            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
+        }
+        match peers {
+            Peers::None => {}
+            Peers::One(peer) => self.mesh.send(peer, &message.encode()),
+            Peers::AllBut(_) => self.mesh.send_others(&message.encode()),
+        }
+    }
+
+    /// The protocol bounds these events, so a full queue is a bug. The replica recovers as from a lost message.
+    fn loop_back(&mut self, event: Event) {
+        if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
+            tracing::error!("the replica does not hear itself: its own queue is full or closed");
         }
     }
 }

@@ -1,29 +1,42 @@
-//! What a journal says about the past of its replica: all of it, or so little that the replica may have forgotten what
-//! it signed.
+//! Determines what recovery can use of a replica's stored state.
+//!
+//! A journal is either complete, or so incomplete that the replica may have lost votes that it signed.
 
 use std::sync::Arc;
 
-use mod_smart::{GroupId, InstanceId};
+use mod_smart::{GroupId, InstanceId, Restored};
 
 use crate::checkpoint::{Found, Origin};
 use crate::disk::Disk;
 use crate::journal::{Journal, JournalError, JournalOptions, Replay};
 
-/// Why a journal is of no use.
+/// Why a journal cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Useless {
-    /// It holds nothing.
+pub(super) enum Unusable {
     Empty,
-    /// It was damaged, or a part of it is lost.
+    /// It is damaged, or a part of it is lost.
     Damaged(String),
 }
 
-/// The instance after which the newest checkpoint was taken.
-pub(super) fn instance_of(newest: Option<&Found>) -> InstanceId {
+/// The instance after which the newest checkpoint was taken, or 0 without one.
+#[must_use]
+pub fn instance_of(newest: Option<&Found>) -> InstanceId {
     newest.map_or(InstanceId(0), |found| found.checkpoint.instance)
 }
 
-/// Opens the journal, if it is of use to a replica with this checkpoint.
+/// The protocol's part of a stored checkpoint, for [`mod_smart::Recovered::new`].
+#[must_use]
+pub fn restored(found: &Found) -> Restored {
+    Restored {
+        instance: found.checkpoint.instance,
+        sessions: found.checkpoint.sessions.clone(),
+        manifest: found.manifest.clone(),
+        stable: found.stable.clone(),
+        older: found.older.clone(),
+    }
+}
+
+/// Opens the journal, if it can be replayed on top of this checkpoint.
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.
@@ -32,11 +45,11 @@ pub(super) fn open(
     group: GroupId,
     options: JournalOptions,
     newest: Option<&Found>,
-) -> Result<Result<(Journal, Replay), Useless>, JournalError> {
+) -> Result<Result<(Journal, Replay), Unusable>, JournalError> {
     let after = instance_of(newest);
     let (journal, replay) = match Journal::open(Arc::clone(disk), group, options, after) {
         Ok(opened) => opened,
-        Err(error) if error.is_damage() => return Ok(Err(Useless::Damaged(error.to_string()))),
+        Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
         Err(error) => return Err(error),
     };
     let summary = replay.summary();
@@ -45,11 +58,11 @@ pub(super) fn open(
         tracing::warn!(segment, offset, bytes, "the journal ended in a torn write, which was cut off");
     }
     if summary.records == 0 {
-        return Ok(Err(Useless::Empty));
+        return Ok(Err(Unusable::Empty));
     }
     // The mark was durable before the checkpoint was taken.
     if newest.is_some_and(|found| found.origin == Origin::Ours) && !journal.reader().has_mark(after) {
-        return Ok(Err(Useless::Damaged(format!(
+        return Ok(Err(Unusable::Damaged(format!(
             "the journal does not hold the mark of the checkpoint after instance {after}: its end was lost"
         ))));
     }
@@ -70,7 +83,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId([4; 32]);
 
-    /// A journal with a mark after instance 10, and more behind it.
+    /// A journal with a mark after instance 10 and a record after the mark.
     fn written() -> MemDisk {
         let disk = MemDisk::default();
         let (mut journal, _) =
@@ -94,7 +107,7 @@ mod tests {
         newest()
     }
 
-    fn use_of(disk: &MemDisk, newest: Option<&Found>) -> Result<usize, Useless> {
+    fn use_of(disk: &MemDisk, newest: Option<&Found>) -> Result<usize, Unusable> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         open(&disk, GROUP, JournalOptions::default(), newest).unwrap().map(|(_, replay)| replay.count())
     }
@@ -105,15 +118,15 @@ mod tests {
         assert_eq!(use_of(&disk, None), Ok(3));
         assert_eq!(use_of(&disk, Some(&found(10, true))), Ok(3));
         let later = use_of(&disk, Some(&found(20, true))).unwrap_err();
-        assert!(matches!(later, Useless::Damaged(why) if why.contains("after instance 20")));
+        assert!(matches!(later, Unusable::Damaged(why) if why.contains("after instance 20")));
         assert_eq!(use_of(&disk, Some(&found(20, false))), Ok(3), "a state that was taken over has no mark");
     }
 
     #[test]
     fn a_journal_that_holds_nothing_is_like_none() {
         let disk = MemDisk::default();
-        assert_eq!(use_of(&disk, None), Err(Useless::Empty));
-        assert_eq!(use_of(&disk, Some(&found(10, true))), Err(Useless::Empty), "begun at the first opening");
+        assert_eq!(use_of(&disk, None), Err(Unusable::Empty));
+        assert_eq!(use_of(&disk, Some(&found(10, true))), Err(Unusable::Empty), "begun at the first opening");
     }
 
     #[test]
@@ -122,10 +135,10 @@ mod tests {
         let mut bytes = disk.content("journal-000000.log").unwrap();
         bytes[90] ^= 1;
         disk.plant("journal-000000.log", &bytes);
-        let Err(Useless::Damaged(what)) = use_of(&disk, None) else { panic!("it was used") };
+        let Err(Unusable::Damaged(what)) = use_of(&disk, None) else { panic!("it was used") };
         assert!(what.starts_with("journal-000000.log is damaged at byte 60: "), "{what}");
         set_aside(&disk, GROUP).unwrap();
-        assert_eq!(use_of(&disk, None), Err(Useless::Empty));
+        assert_eq!(use_of(&disk, None), Err(Unusable::Empty));
         let held = |name: &str| disk.content(name).is_some();
         assert!(held("damaged-000001-journal-000000.log") && held("journal-000001.log"));
     }

@@ -1,10 +1,10 @@
-//! What a replica was when its node stopped: the newest checkpoint, and the journal after it.
+//! Restores a replica from its newest checkpoint plus the journal after it.
 //!
-//! A replica whose journal is whole says again what it had said and goes on. One whose journal is damaged or lost may have
-//! signed what it does not know of any more: the damaged journal is moved aside, nothing of it is believed, and the
-//! replica begins silent from its newest durable checkpoint, to be repaired from the others (protocol.md, "Durability").
-//! Nobody can tell an empty disk from a lost one, so a new replica begins in the same way; if all of a quorum are new,
-//! they find that out from each other.
+//! With a complete journal, the replica resends its messages and continues. With a damaged or lost journal it may have
+//! signed votes that it no longer knows. The damaged journal is then moved aside unused, and the replica starts silent
+//! (non-voting) from its newest durable checkpoint until the others have repaired it
+//! (PROTOCOL.md#durability-checkpoints-state-transfer). An empty disk cannot be told from a lost one, so a new replica
+//! starts in the same way; if a whole quorum is new, its members learn that from each other.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Limits, Recovered, Replica, ReplicaId, View};
 
 use super::checkpointing::PendingCheckpoint;
-use super::past::{self, Useless, instance_of};
+use super::past::{self, Unusable, instance_of};
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
 use crate::journal::{self, Durability, Journal, JournalOptions, Replay};
-use crate::replica::own_votes::Forgetfulness;
+use crate::replica::own_votes::LostVotesMarker;
 
-/// Who recovers, and from where.
+/// The inputs of a recovery.
 pub(super) struct Recovery<M> {
     pub(super) me: ReplicaId,
     pub(super) view: View,
     pub(super) limits: Limits,
-    /// Checkpoints are a folder in this one.
+    /// Contains the folder of checkpoints.
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
     pub(super) durability: Durability,
@@ -36,34 +36,34 @@ pub(super) struct Recovery<M> {
     pub(super) make: M,
 }
 
-/// What there is to go on with.
+/// The result of a recovery.
 pub(super) struct Restored<A: Application> {
     pub(super) replica: Replica,
     pub(super) application: A,
     pub(super) journal: Journal,
     pub(super) checkpoints: CheckpointStore,
-    /// What the replica says before anything new.
-    pub(super) said: Vec<Action>,
-    /// The newest checkpoint that was passed on the way and is not durable.
-    pub(super) asked: Option<PendingCheckpoint<A::Fault>>,
-    /// What the replica knows to have voted.
+    /// Actions to perform before any new ones.
+    pub(super) resends: Vec<Action>,
+    /// The newest checkpoint that the replay reached and that is not durable.
+    pub(super) pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
+    /// The votes that the replica knows it has cast.
     pub(super) votes: OwnVotes,
 }
 
-/// A replica and its application as they stand after the replay.
+/// A replica and its application after the replay.
 struct Replayed<A: Application> {
     recovered: Recovered,
     application: A,
-    asked: Option<PendingCheckpoint<A::Fault>>,
+    pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
     votes: OwnVotes,
 }
 
 impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
-    /// The newest checkpoint, then every decision after it, executed again.
+    /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
-    /// The disk fails, what is on it belongs to another group, version or history, or it cannot be repaired from others
-    /// because there are none.
+    /// The disk fails, its content belongs to another group, version or history, or a repair is needed and the group
+    /// has no other members.
     pub(super) async fn run(self) -> anyhow::Result<Restored<A>> {
         let group = self.view.group();
         let (checkpoints, opened) = CheckpointStore::open(disk(&self.dir.join(super::CHECKPOINTS))?, group)?;
@@ -73,52 +73,61 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         }
         let newest = opened.newest;
         let disk = disk(&self.journal_dir)?;
-        let forgetfulness = Forgetfulness::of(&self.dir);
-        if forgetfulness.is_noted() {
-            let useless = Useless::Damaged("the journal does not hold all votes of this replica".to_owned());
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &useless)?;
-            forgetfulness.clear()?;
+        let lost_votes = LostVotesMarker::of(&self.dir);
+        if lost_votes.is_noted() {
+            let unusable = Unusable::Damaged("the journal does not hold all votes of this replica".to_owned());
+            let restored = self.begin_silent(&disk, (checkpoints, newest), &unusable)?;
+            lost_votes.clear()?;
             return Ok(restored);
         }
-        let useless = match past::open(&disk, group, self.journal_options(), newest.as_ref())? {
-            Err(useless) => useless,
+        let unusable = match past::open(&disk, group, self.journal_options(), newest.as_ref())? {
+            Err(unusable) => unusable,
             Ok((journal, replay)) => match self.replay(newest.as_ref(), replay).await? {
-                Ok(Replayed { recovered, application, asked, mut votes }) => {
-                    let mut said = Vec::new();
-                    let replica = recovered.finish(&mut said);
-                    votes.note_all(&said);
-                    // Its mark may have been lost, which is then being written again.
-                    let asked = asked.filter(|asked| journal.reader().has_mark(asked.checkpoint.instance));
+                Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
+                    let mut resends = Vec::new();
+                    let replica = recovered.finish(&mut resends);
+                    votes.note_all(&resends);
+                    // The checkpoint's mark may have been lost. It is then being written again.
+                    let pending_checkpoint =
+                        pending_checkpoint.filter(|pending| journal.reader().has_mark(pending.checkpoint.instance));
                     tracing::info!(%group, checkpoint = %instance_of(newest.as_ref()), delivered = %replica.delivered(),
                         regency = %replica.regency(), pending = replica.pending().0, "recovered the ordering group");
-                    return Ok(Restored { replica, application, journal, checkpoints, said, asked, votes });
+                    return Ok(Restored {
+                        replica,
+                        application,
+                        journal,
+                        checkpoints,
+                        resends,
+                        pending_checkpoint,
+                        votes,
+                    });
                 }
-                Err(useless) => {
+                Err(unusable) => {
                     drop(journal);
-                    useless
+                    unusable
                 }
             },
         };
-        self.begin_silent(&disk, (checkpoints, newest), &useless)
+        self.begin_silent(&disk, (checkpoints, newest), &unusable)
     }
 
-    /// Begins with what others have to tell.
+    /// Starts without a journal, as a non-voting replica that the others repair.
     fn begin_silent(
         &self,
         disk: &Arc<dyn Disk>,
         (checkpoints, newest): (CheckpointStore, Option<Found>),
-        useless: &Useless,
+        unusable: &Unusable,
     ) -> anyhow::Result<Restored<A>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
-        match useless {
-            Useless::Damaged(what) => {
+        match unusable {
+            Unusable::Damaged(what) => {
                 let prefix = journal::set_aside(&**disk, group)?;
                 tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
                     "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
             }
-            Useless::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
+            Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
                 checkpoint = %at, "there is a checkpoint but no journal: it was lost, and this replica stays silent until the others have repaired it"),
-            Useless::Empty => tracing::info!(%group,
+            Unusable::Empty => tracing::info!(%group,
                 "nothing is stored here: this replica is new, or its disk was lost; it asks the others"),
         }
         if let Some(found) = &newest {
@@ -126,31 +135,32 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         }
         let (journal, _) = Journal::open(Arc::clone(disk), group, self.journal_options(), at)?;
         let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref())?;
-        let mut said = Vec::new();
-        let replica = recovered.finish_silent(nonce()?, &mut said);
-        votes.note_all(&said);
-        Ok(Restored { replica, application, journal, checkpoints, said, asked: None, votes })
+        let mut resends = Vec::new();
+        let replica = recovered.finish_silent(nonce()?, &mut resends);
+        votes.note_all(&resends);
+        Ok(Restored { replica, application, journal, checkpoints, resends, pending_checkpoint: None, votes })
     }
 
-    async fn replay(&self, newest: Option<&Found>, replay: Replay) -> anyhow::Result<Result<Replayed<A>, Useless>> {
+    async fn replay(&self, newest: Option<&Found>, replay: Replay) -> anyhow::Result<Result<Replayed<A>, Unusable>> {
         let mut replayed = self.restore(newest)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
                 Ok(record) => record,
-                Err(error) if error.is_damage() => return Ok(Err(Useless::Damaged(error.to_string()))),
+                Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
                 Err(error) => return Err(error.into()),
             };
-            // What the journal itself says of the past is all there is to know of it.
+            // The journal is the only source for past votes, so a gap among them is not reported here.
             replayed.votes.note(&record);
             if let Err(error) = replayed.recovered.replay(record, &mut actions) {
-                return Ok(Err(Useless::Damaged(error.to_string())));
+                return Ok(Err(Unusable::Damaged(error.to_string())));
             }
             for action in actions.drain(..) {
                 match action {
                     Action::Deliver(decision) => replayed.application.deliver(decision).await?,
                     Action::TakeCheckpoint { instance, sessions } => {
-                        replayed.asked = Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
+                        replayed.pending_checkpoint =
+                            Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
                     }
                     _ => {}
                 }
@@ -159,18 +169,12 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         Ok(Ok(replayed))
     }
 
-    /// What stands at the checkpoint, before anything is replayed.
+    /// The state at the checkpoint, before any replay.
     fn restore(&self, newest: Option<&Found>) -> anyhow::Result<Replayed<A>> {
-        let restored = newest.map(|found| mod_smart::Restored {
-            instance: found.checkpoint.instance,
-            sessions: found.checkpoint.sessions.clone(),
-            manifest: found.manifest.clone(),
-            stable: found.stable.clone(),
-            older: found.older.clone(),
-        });
+        let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
         let application = (self.make)(newest.map(|found| found.checkpoint.application.clone()))?;
-        Ok(Replayed { recovered, application, asked: None, votes: OwnVotes::new(self.me) })
+        Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }
 
     fn journal_options(&self) -> JournalOptions {
@@ -182,7 +186,7 @@ fn disk(path: &Path) -> anyhow::Result<Arc<dyn Disk>> {
     Ok(Arc::new(DirDisk::open(path).with_context(|| format!("cannot use folder {}", path.display()))?))
 }
 
-/// A number that no earlier question of this replica had.
+/// A random number that no earlier probe of this replica has used.
 fn nonce() -> anyhow::Result<u64> {
     let mut bytes = [0; 8];
     rand::fill(&mut bytes).context("the system gives no randomness")?;

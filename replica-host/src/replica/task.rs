@@ -1,51 +1,48 @@
-//! The one task that owns a replica: events in, batches of actions out to the disk thread.
+//! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
-//! It takes no decision of its own. Everything that a run of events asks to be persisted is one batch of records, and
-//! what else they ask for follows when the records are durable: nothing overtakes a barrier.
+//! It makes no protocol decision. The records from one run of events form one batch, and the actions after them are
+//! performed only when the records are durable.
 
-use std::collections::BTreeMap;
 use std::time::{Instant, SystemTime};
 
 use mod_smart::replica::StopReason;
-use mod_smart::request::NO_REQUEST;
-use mod_smart::{
-    Action, Answer, Client, Event, InstanceId, Regency, Replica, ReplicaId, Request, RequestId, Sealed, SessionId,
-};
+use mod_smart::{Action, Event, InstanceId, Regency, Replica, ReplicaId, Request, Sealed};
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
+use crate::replica::actions::{name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
-use crate::replica::own_votes::Memory;
+use crate::replica::own_votes::VoteGuard;
 
-/// Where a replica stands, for status displays.
+/// A replica's state, for status displays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// The regency it is in.
+    /// The current regency.
     pub regency: Regency,
-    /// Has that regency begun here?
+    /// Whether the synchronization phase of that regency has completed here.
     pub is_synced: bool,
-    /// How and when it came to be in it, unless that was before the node started.
+    /// The last change of regency. `None` if there was none since the process started.
     pub changed: Option<RegencyChange>,
     /// Regencies that began here since the node started, by reason.
     pub changes: RegencyChanges,
-    /// Who leads it.
+    /// The leader of the current regency.
     pub leader: ReplicaId,
-    /// The last instance it delivered.
+    /// The last delivered instance.
     pub delivered: InstanceId,
-    /// When it delivered that, unless that was before the node started.
+    /// When that instance was delivered. `None` if it was before the process started.
     pub progressed: Option<Instant>,
-    /// Does it stay silent, because its disk was lost?
+    /// Whether the replica is non-voting because its disk was lost.
     pub is_silent: bool,
-    /// Is it taking over a state, because the log no longer leads to that of the others?
+    /// Whether a state transfer is running, because the others' logs begin after the end of this one.
     pub is_transferring: bool,
     /// The highest instance that another replica claims to have delivered.
     pub highest_claimed: InstanceId,
-    /// Requests that wait.
+    /// Requests that are held and not yet ordered.
     pub pending_requests: usize,
-    /// Bytes of them.
+    /// The total size of the pending requests.
     pub pending_bytes: usize,
-    /// Since when the one that waits longest has waited, by the replica's clock.
+    /// When the oldest pending request arrived, by the replica's clock.
     pub pending_since: Option<Instant>,
 }
 
@@ -59,14 +56,14 @@ impl RegencyChanges {
         self.0[known.unwrap_or(REGENCY_REASONS.len())] += 1;
     }
 
-    /// The counts with a word for each reason, those that are zero included.
+    /// Each reason's label with its count, zero counts included.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let words = REGENCY_REASONS.iter().map(|(_, word)| *word).chain([UNKNOWN_REASON]);
         words.zip(self.0)
     }
 }
 
-/// Each reason with a word for labels.
+/// The metric label of each reason.
 const REGENCY_REASONS: [(StopReason, &str); 7] = [
     (StopReason::Stalled, "stalled"),
     (StopReason::Overtaken, "overtaken"),
@@ -77,56 +74,56 @@ const REGENCY_REASONS: [(StopReason, &str); 7] = [
     (StopReason::HandedOver, "handed over"),
 ];
 
-/// The word for a change whose reason the replica does not know.
+/// The label of a change whose reason the replica does not know.
 const UNKNOWN_REASON: &str = "unknown";
 
-/// A change of regency, as this replica saw it.
+/// A change of regency as observed by this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegencyChange {
-    /// Why it asked for it, or went along.
+    /// Why the replica requested the change or joined it.
     pub reason: Option<StopReason>,
     /// When the new regency began here.
     pub at: SystemTime,
 }
 
-/// The two ways events come in.
+/// The two queues of events.
 #[derive(Debug)]
-pub struct Inbox {
-    /// From sockets, after the verify pool. Bounded: who sends waits.
+pub(crate) struct Inbox {
+    /// Verified events from the network. Senders wait while it is full.
     pub outside: mpsc::Receiver<Event>,
-    /// What the replica says to itself, and what its shell tells it. Bounded by the protocol (votes, STOPDATA and checkpoints of its
-    /// own, and its own requests), and separate, because a full outside must never keep a replica from hearing itself.
+    /// Events from the replica itself and from its host. The protocol bounds them: its own votes, STOPDATA, checkpoints
+    /// and requests. The queue is separate so that a full `outside` never blocks them.
     pub own: mpsc::Receiver<Event>,
 }
 
-/// Where a replica's wishes go.
+/// The destinations of a replica's output.
 #[derive(Debug)]
-pub struct Outbox<F> {
-    /// What is to be done, to the disk thread.
+pub(crate) struct Outbox<F> {
+    /// Leads to the disk thread.
     pub batches: mpsc::Sender<Batch<Vec<Action>>>,
-    /// What forgotten clients were promised, to whoever asks for it in their place.
+    /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
-    /// What looks through it before.
-    pub memory: Memory<F>,
+    /// Inspects the actions before they are passed on.
+    pub vote_guard: VoteGuard<F>,
 }
 
-/// Most events handled before what they ask for is handed on.
+/// The most events that are handled before their actions are passed on.
 const EVENTS_PER_BATCH_MAX: usize = 256;
 
-/// Runs a replica until nobody can send it events any more or the disk thread has stopped.
-pub async fn run<F: From<HostFault>>(
+/// Runs a replica until its inbox is closed or the disk thread has stopped.
+pub(crate) async fn run<F: From<HostFault>>(
     mut replica: Replica,
     clock: Clock,
     mut inbox: Inbox,
     mut outbox: Outbox<F>,
-    standing: watch::Sender<ReplicaStatus>,
+    status: watch::Sender<ReplicaStatus>,
 ) {
     let mut actions = Vec::new();
-    let mut begun = Begun::now(&replica);
-    // With a gap in its memory, which the group would rather have than one more silent member.
+    let mut tracker = StatusTracker::now(&replica);
+    // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
     loop {
-        // Whoever asks for them takes them one by one.
+        // The effects task takes orphans one at a time.
         if let Ok(place) = outbox.orphans.try_reserve()
             && let Some(orphan) = replica.take_orphans(1).pop()
         {
@@ -142,25 +139,26 @@ pub async fn run<F: From<HostFault>>(
             },
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
-        outbox.memory.retreat.hear(&event);
+        outbox.vote_guard.retreat.hear(&event);
         replica.handle(clock.now(), event, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
-            outbox.memory.retreat.hear(&event);
+            outbox.vote_guard.retreat.hear(&event);
             replica.handle(clock.now(), event, &mut actions);
         }
-        // Whoever keeps the inbox full must not keep the replica from judging its leader.
+        // A sender that keeps the inbox full must not suppress the leader timeout.
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
-        outbox.memory.retreat.overhear(&actions);
-        if let Some(instance) = outbox.memory.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
-            let farewell = Batch { records: Vec::new(), then: outbox.memory.retreat.farewell().into_iter().collect() };
+        outbox.vote_guard.retreat.overhear(&actions);
+        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
+            let farewell =
+                Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
             if outbox.batches.send(farewell).await.is_err() {
                 return;
             }
-            let missed = fall_silent(&mut inbox, &mut outbox.memory).await;
-            if outbox.memory.end(instance) {
+            let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
+            if outbox.vote_guard.end(instance) {
                 return;
             }
             goes_on_anyway = true;
@@ -172,26 +170,27 @@ pub async fn run<F: From<HostFault>>(
                 return;
             }
         }
-        begun.follow(&replica);
-        standing.send_if_modified(|known| {
+        tracker.follow(&replica);
+        status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {
-                changed: begun.changed,
-                changes: begun.changes,
-                progressed: begun.progressed,
+                changed: tracker.changed,
+                changes: tracker.changes,
+                progressed: tracker.progressed,
                 pending_since,
-                ..stand(&replica)
+                ..status_of(&replica)
             };
             std::mem::replace(known, current) != current
         });
     }
 }
 
-/// Says nothing for a while, and hears who else is silent. What others send again when they are asked is let go of; the rest is given back.
-async fn fall_silent<F>(inbox: &mut Inbox, memory: &mut Memory<F>) -> Vec<Event> {
-    let (until, mut missed) = (tokio::time::Instant::now() + memory.retreat.pause(), Vec::new());
+/// Sends nothing for a while and records which other members are silent. Requests and messages are dropped, because
+/// their senders repeat them on demand; the other events are returned.
+async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
+    let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
-        memory.retreat.hear(&event);
+        vote_guard.retreat.hear(&event);
         if !matches!(event, Event::Request(_) | Event::Message(_)) {
             missed.push(event);
         }
@@ -199,8 +198,8 @@ async fn fall_silent<F>(inbox: &mut Inbox, memory: &mut Memory<F>) -> Vec<Event>
     missed
 }
 
-/// The regency that began last, for log lines.
-struct Begun {
+/// Tracks changes of the replica's state for log lines and for [`ReplicaStatus`].
+struct StatusTracker {
     regency: Regency,
     leader: ReplicaId,
     is_synced: bool,
@@ -211,7 +210,7 @@ struct Begun {
     progressed: Option<Instant>,
 }
 
-impl Begun {
+impl StatusTracker {
     fn now(replica: &Replica) -> Self {
         Self {
             regency: replica.regency(),
@@ -225,7 +224,7 @@ impl Begun {
         }
     }
 
-    /// One line for each regency that begins, and a quiet one for each that is entered and has not begun.
+    /// Logs each regency that begins, and at debug level each that is entered and has not begun.
     fn follow(&mut self, replica: &Replica) {
         if replica.delivered() != self.delivered {
             (self.delivered, self.progressed) = (replica.delivered(), Some(Instant::now()));
@@ -253,9 +252,9 @@ impl Begun {
     }
 }
 
-/// Where this replica stands.
+/// The part of the status that the replica itself knows.
 #[must_use]
-pub fn stand(replica: &Replica) -> ReplicaStatus {
+pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();
     ReplicaStatus {
         regency: replica.regency(),
@@ -274,51 +273,14 @@ pub fn stand(replica: &Replica) -> ReplicaStatus {
     }
 }
 
-/// Lets every client whose session has ended know the lowest that is open to it, before it hears of that. A clock does not tell: a
-/// client may have been forgotten, and others may have begun with greater numbers.
-pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {
-    let ended: BTreeMap<Client, _> = (actions.iter())
-        .filter_map(|action| match action {
-            Action::Answer(id, digest, Answer::Stale) => Some((id.client, *digest)),
-            _ => None,
-        })
-        .collect();
-    let name = |(client, digest)| {
-        let id = RequestId { client, session: lowest(client), sequence: NO_REQUEST };
-        Action::Answer(id, digest, Answer::Stale)
-    };
-    actions.splice(0..0, ended.into_iter().map(name));
-}
-
-/// What comes before the first barrier waits for nothing; then all records of the run, and after them all the rest in
-/// order. That is stricter than the barriers ask for, and one sync covers the run.
-#[must_use]
-pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
-    let is_record = |action: &Action| matches!(action, Action::Persist(_));
-    let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
-    let (mut before, mut records, mut then) = (Vec::with_capacity(barrier), Vec::new(), Vec::new());
-    for (at, action) in actions.into_iter().enumerate() {
-        match action {
-            Action::Persist(record) => records.push(record),
-            free if at < barrier => before.push(free),
-            held => then.push(held),
-        }
-    }
-    let free = (!before.is_empty()).then_some(Batch { records: Vec::new(), then: before });
-    let held = (!records.is_empty()).then_some(Batch { records, then });
-    [free, held]
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use mod_smart::certificate::{Vote, VoteKind};
+    use mod_smart::Recipients;
     use mod_smart::own_votes::{OwnVotes, Retreat};
-    use mod_smart::surface::MisbehaviourKind;
-    use mod_smart::{Digest, Epoch, Misbehaviour, Recipients, Record, Statement};
 
     use super::*;
-    use crate::replica::own_votes::Forgetfulness;
+    use crate::replica::own_votes::LostVotesMarker;
 
     #[tokio::test]
     async fn timers_run_though_the_inbox_is_never_empty() {
@@ -329,49 +291,22 @@ mod tests {
             events.send(Event::Connected(ReplicaId(2))).await.unwrap();
         }
         drop(events);
-        let ((batches, mut done), (standing, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
-        let memory = Memory {
+        let ((batches, mut done), (status, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
+        let vote_guard = VoteGuard {
             votes: OwnVotes::new(ReplicaId(1)),
             retreat: Retreat::new(ReplicaId(1), view.clone()),
-            forgetfulness: Forgetfulness::of(std::path::Path::new("nowhere")),
+            lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
             faults: crate::Faults::<HostFault>::channel().0,
         };
-        let outbox = Outbox { batches, orphans: mpsc::channel(1).0, memory };
-        run(replica, Clock::start(), Inbox { outside, own }, outbox, standing).await;
+        let outbox = Outbox { batches, orphans: mpsc::channel(1).0, vote_guard };
+        run(replica, Clock::start(), Inbox { outside, own }, outbox, status).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);
         }
-        let is_standing =
+        let is_status =
             |action: &Action| matches!(action, Action::Send(Recipients::Others, mod_smart::Message::Status(_)));
-        assert_eq!(actions.iter().filter(|action| is_standing(action)).count(), 1, "it is due once, at the beginning");
-    }
-
-    #[test]
-    fn nothing_overtakes_a_barrier() {
-        let vote = Vote { kind: VoteKind::Write, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([0; 32]) };
-        let status = || Action::Report(Misbehaviour { replica: ReplicaId(1), kind: MisbehaviourKind::DoubleVote });
-        let sign = || Action::Sign(Recipients::All, Statement::Vote(vote));
-        let [free, held] =
-            split(vec![status(), Action::Persist(Record::Voted(vote)), sign(), status()]).map(Option::unwrap);
-        assert!(free.records.is_empty());
-        assert_eq!(free.then, [status()]);
-        assert_eq!(held.records, [Record::Voted(vote)]);
-        assert_eq!(held.then, [sign(), status()]);
-        assert!(split(Vec::new()).iter().all(Option::is_none));
-    }
-
-    #[test]
-    fn whose_session_has_ended_is_told_which_are_open_before_that() {
-        let answer = |client: u16, session: u64, sequence: u64, answer| {
-            let (client, session) = (Client::Replica(ReplicaId(client)), SessionId(session));
-            let id = RequestId { client, session, sequence: mod_smart::Sequence(sequence) };
-            Action::Answer(id, Digest([0; 32]), answer)
-        };
-        let said = vec![answer(3, 7, 1, Answer::Stale), answer(1, 7, 1, Answer::Held), answer(3, 7, 2, Answer::Stale)];
-        let mut actions = said.clone();
-        name_open_sessions(|_| SessionId(90), &mut actions);
-        assert_eq!(actions, [vec![answer(3, 90, 0, Answer::Stale)], said].concat());
+        assert_eq!(actions.iter().filter(|action| is_status(action)).count(), 1, "it is due once, at the beginning");
     }
 
     #[test]

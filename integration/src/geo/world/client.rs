@@ -1,22 +1,23 @@
-//! A client: it asks all replicas, and waits until enough of them have pushed the same block.
+//! A client that sends to all replicas, then waits until enough of them have pushed the same block.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use frontend_client::finality::Support;
 use frontend_client::limits::BODY_AFTER_MIN;
-use mod_smart::{FrontendId, Regency, ReplicaId, Sequence, Time, View, Voters};
+use mod_smart::{FrontendId, ReplicaId, Sequence, Time, View, Voters};
 
-use super::frame::{Push, Standing};
+use super::frame::Push;
 use crate::geo::deployment::{Deployment, Pattern, Replies};
 use crate::geo::floor::Scale;
 
-/// What a client believes.
+/// When a client accepts a block as final.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     enough: Enough,
-    /// What BlockValidation wants beside it, in heads.
+    /// The number of signatures that BlockValidation also requires.
     signatures: usize,
 }
 
@@ -34,7 +35,7 @@ enum Enough {
 #[derive(Debug)]
 pub(super) struct Client {
     pub id: FrontendId,
-    /// Of its next request.
+    /// The number of its next request.
     pub sequence: Sequence,
     rule: Rule,
     replicas: usize,
@@ -50,8 +51,7 @@ pub(super) struct Client {
 
 #[derive(Debug, Default)]
 struct Tally {
-    decided: Voters,
-    tentative: BTreeMap<Regency, Voters>,
+    support: Support,
     data: Option<Rc<Vec<Bytes>>>,
 }
 
@@ -68,7 +68,7 @@ impl Rule {
     }
 
     fn is_enough(&self, voters: Voters) -> bool {
-        let is_believed = match &self.enough {
+        let is_reached = match &self.enough {
             Enough::Quorum(view) => view.is_quorum(voters),
             Enough::Weight(scale) => {
                 let weights = voters.iter().filter_map(|voter| scale.weights.get(voter.index()));
@@ -76,7 +76,7 @@ impl Rule {
             }
             Enough::Heads(heads) => voters.len() >= *heads,
         };
-        is_believed && voters.len() >= self.signatures
+        is_reached && voters.len() >= self.signatures
     }
 }
 
@@ -105,18 +105,14 @@ impl Client {
         self.outstanding.len()
     }
 
-    /// A replica pushes a block. Gives how many envelopes of this client are answered by that.
+    /// Handles a pushed block. Returns how many of this client's envelopes it completes.
     pub fn on_push(&mut self, from: usize, push: Push, now: Time) -> usize {
         if self.next.is_some_and(|next| push.number < next) {
             return 0;
         }
         let number = push.number;
         let tally = self.tallies.entry(number).or_default().entry(push.signed).or_default();
-        let voters = match push.standing {
-            Standing::Decided => &mut tally.decided,
-            Standing::Tentative(regency) => tally.tentative.entry(regency).or_default(),
-        };
-        voters.insert(ReplicaId(from as u16));
+        tally.support.add(ReplicaId(from as u16), push.finality);
         if tally.data.is_none() {
             tally.data = push.data;
         }
@@ -156,9 +152,7 @@ impl Client {
 
     /// Decided by enough replicas, or written in one regency by enough of those that have not decided it yet.
     fn is_final(&self, tally: &Tally) -> bool {
-        let with_decided = |tentative: Voters| Voters::from_bits(tentative.bits() | tally.decided.bits());
-        self.rule.is_enough(tally.decided)
-            || tally.tentative.values().any(|voters| self.rule.is_enough(with_decided(*voters)))
+        tally.support.together().any(|voters| self.rule.is_enough(voters))
     }
 
     /// When it wants to be woken.

@@ -1,16 +1,19 @@
-//! A replica of the service: the core, its actions in order with barriers, and the block cutter.
+//! A laboratory node that runs the real core with the block cutter.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use blockcutter::{Ahead, CutBlock, Ordering, Output};
+use frontend_client::finality::Finality;
 use frontend_client::message::body_source;
 use mod_smart::message::DecidedBatch;
 use mod_smart::{Action, Decision, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Time, View};
+use replica_host::replica::actions::{Links, Peers, split};
+use replica_host::replica::disk_thread::Batch;
 
-use super::frame::{Frame, Push, Standing};
+use super::frame::{Frame, Push};
 use super::links::Place;
-use super::node::{Node, Wish};
+use super::node::{Effect, Node};
 use super::setup::{Bodies, Cost, Setup};
 use super::view::limits_of;
 use crate::sim::keys::Key;
@@ -24,13 +27,13 @@ pub(super) struct CoreNode {
     ordering: Ordering,
     ahead: Ahead,
     bodies: Bodies,
-    /// Who is told of blocks.
+    /// The clients to which blocks are pushed.
     clients: Vec<FrontendId>,
     cost: Cost,
-    /// What the replica says to itself.
+    /// Events that wait for the replica, its own messages among them.
     own: VecDeque<Event>,
-    /// What waits for the disk: how many records, and what follows them.
-    waiting: VecDeque<(usize, Vec<Action>)>,
+    /// Batches that wait for the disk.
+    waiting: VecDeque<Batch<Vec<Action>>>,
     syncing: Vec<Action>,
     is_syncing: bool,
     /// The last blocks as they were pushed, for clients that lack a body.
@@ -63,52 +66,41 @@ impl CoreNode {
         }
     }
 
-    fn work(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn work(&mut self, now: Time, effects: &mut Vec<Effect>) {
         loop {
             while !self.is_syncing
-                && let Some((records, actions)) = self.waiting.pop_front()
+                && let Some(Batch { records, then: actions }) = self.waiting.pop_front()
             {
-                if records == 0 || self.cost.sync.is_zero() {
-                    self.perform_all(actions, wishes);
+                if records.is_empty() || self.cost.sync.is_zero() {
+                    self.perform_all(actions, effects);
                     continue;
                 }
                 // One sync covers everything that waits.
                 self.syncing = actions;
-                self.syncing.extend(self.waiting.drain(..).flat_map(|(_, actions)| actions));
+                self.syncing.extend(self.waiting.drain(..).flat_map(|batch| batch.then));
                 self.is_syncing = true;
-                wishes.push(Wish::Sync);
+                effects.push(Effect::Sync);
             }
             let Some(event) = self.own.pop_front() else { return };
             let mut actions = Vec::new();
             self.replica.handle(now, event, &mut actions);
-            self.enqueue(actions);
+            self.waiting.extend(split(actions).into_iter().flatten());
         }
     }
 
-    /// What comes before the first record waits for none of this run.
-    fn enqueue(&mut self, mut actions: Vec<Action>) {
-        let is_record = |action: &Action| matches!(action, Action::Persist(_));
-        let barrier = actions.iter().position(is_record).unwrap_or(actions.len());
-        let mut held = actions.split_off(barrier);
-        let count = held.len();
-        held.retain(|action| !is_record(action));
-        let records = count - held.len();
-        self.waiting.extend([(0, actions), (records, held)].into_iter().filter(|(n, then)| *n > 0 || !then.is_empty()));
-    }
-
-    fn perform_all(&mut self, actions: Vec<Action>, wishes: &mut Vec<Wish>) {
+    fn perform_all(&mut self, actions: Vec<Action>, effects: &mut Vec<Effect>) {
         for action in actions {
             match action {
                 Action::Sign(to, statement) => {
-                    wishes.push(Wish::Worked(self.cost.sign));
+                    effects.push(Effect::Worked(self.cost.sign));
                     let message = statement.sign(GROUP, self.me, &Key::vote(self.me));
-                    self.send(to, message, wishes);
+                    self.send(to, message, effects);
                 }
-                Action::Send(to, message) => self.send(to, message, wishes),
-                Action::Deliver(decision) => self.deliver(&decision, wishes),
+                Action::Send(to, message) => self.send(to, message, effects),
+                Action::Deliver(decision) => self.deliver(&decision, effects),
                 Action::DeliverTentatively(tentative) => {
                     let blocks = self.ahead.execute(&self.ordering, &tentative);
-                    self.push_all(blocks, Standing::Tentative(tentative.regency), wishes);
+                    self.push_all(blocks, Finality::Tentative(tentative.regency), effects);
                 }
                 Action::Retract => self.ahead.retract(),
                 Action::Report(misbehaviour) => {
@@ -117,10 +109,10 @@ impl CoreNode {
                 Action::SendDecisions { to, from } => {
                     let known = self.decisions.range(from..).map(|(_, batch)| batch.clone());
                     let batches: Vec<DecidedBatch> = known.take(DECISIONS_SENT_MAX).collect();
-                    self.send(Recipients::One(to), Message::Decisions(batches), wishes);
+                    self.send(Recipients::One(to), Message::Decisions(batches), effects);
                 }
-                // Clients of this world ask once and wait for blocks. Nothing is ever restarted, so records are only
-                // waited for; and nobody falls so far behind that it takes over a state.
+                // Clients here submit once and wait for blocks. No node restarts, so records only cost time, and none
+                // lags enough to need a state transfer.
                 Action::Answer(..)
                 | Action::Persist(_)
                 | Action::TakeCheckpoint { .. }
@@ -132,20 +124,11 @@ impl CoreNode {
         }
     }
 
-    fn send(&mut self, to: Recipients, message: Message, wishes: &mut Vec<Wish>) {
-        if to == Recipients::All || to == Recipients::One(self.me) {
-            self.own.push_back(Event::Message(message.clone().loop_back(self.me)));
-        }
-        let size = message.encode().len();
-        let frame = Frame::Message(Rc::new(message), size);
-        for peer in self.view.replicas().filter(|peer| *peer != self.me) {
-            if !matches!(to, Recipients::One(one) if one != peer) {
-                wishes.push(Wish::Send(peer.index(), frame.clone()));
-            }
-        }
+    fn send(&mut self, to: Recipients, message: Message, effects: &mut Vec<Effect>) {
+        NodeLinks { node: self, effects }.send(to, message);
     }
 
-    fn deliver(&mut self, decision: &Decision, wishes: &mut Vec<Wish>) {
+    fn deliver(&mut self, decision: &Decision, effects: &mut Vec<Effect>) {
         let mut outputs = Vec::new();
         for request in &decision.requests {
             let request = request.value();
@@ -169,13 +152,13 @@ impl CoreNode {
                 _ => {}
             }
         }
-        self.push_all(blocks, Standing::Decided, wishes);
+        self.push_all(blocks, Finality::Decided, effects);
     }
 
-    fn push_all(&mut self, blocks: Vec<CutBlock>, standing: Standing, wishes: &mut Vec<Wish>) {
+    fn push_all(&mut self, blocks: Vec<CutBlock>, finality: Finality, effects: &mut Vec<Effect>) {
         for block in blocks {
-            wishes.push(Wish::Worked(self.cost.sign));
-            let whole = Push::new(block, standing);
+            effects.push(Effect::Worked(self.cost.sign));
+            let whole = Push::new(block, finality);
             for (client, id) in self.clients.iter().enumerate() {
                 let is_source = body_source(*id, whole.number, &self.view) == self.me;
                 let push = match self.bodies {
@@ -184,7 +167,7 @@ impl CoreNode {
                     Bodies::InTurn => Push { data: None, ..whole.clone() },
                     Bodies::Embedded => Push { is_data_free: true, ..whole.clone() },
                 };
-                wishes.push(Wish::Send(self.view.n() + client, Frame::Push(push)));
+                effects.push(Effect::Send(self.view.n() + client, Frame::Push(push)));
             }
             self.blocks.insert(whole.number, whole);
         }
@@ -198,8 +181,29 @@ impl CoreNode {
     }
 }
 
+struct NodeLinks<'a> {
+    node: &'a mut CoreNode,
+    effects: &'a mut Vec<Effect>,
+}
+
+impl Links for NodeLinks<'_> {
+    fn me(&self) -> ReplicaId {
+        self.node.me
+    }
+
+    fn transmit(&mut self, peers: Peers, message: &Message) {
+        let frame = Frame::Message(Rc::new(message.clone()), message.encode().len());
+        let peers = self.node.view.replicas().filter(|peer| peers.contains(*peer));
+        self.effects.extend(peers.map(|peer| Effect::Send(peer.index(), frame.clone())));
+    }
+
+    fn loop_back(&mut self, event: Event) {
+        self.node.own.push_back(event);
+    }
+}
+
 impl Node for CoreNode {
-    fn hear(&mut self, now: Time, from: Place, frame: Frame, wishes: &mut Vec<Wish>) {
+    fn receive(&mut self, now: Time, from: Place, frame: Frame, effects: &mut Vec<Effect>) {
         match frame {
             Frame::Request(request) => self.own.push_back(Event::Request(request)),
             Frame::Message(message, _) => {
@@ -208,27 +212,27 @@ impl Node for CoreNode {
             }
             Frame::FetchBody(number) => {
                 let known = self.blocks.get(&number).cloned();
-                wishes.extend(known.map(|push| Wish::Send(from, Frame::Push(push))));
+                effects.extend(known.map(|push| Effect::Send(from, Frame::Push(push))));
             }
             Frame::Step(..) | Frame::Push(_) => {}
         }
-        self.work(now, wishes);
+        self.work(now, effects);
     }
 
-    fn synced(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn synced(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.is_syncing = false;
         let actions = std::mem::take(&mut self.syncing);
-        self.perform_all(actions, wishes);
-        self.work(now, wishes);
+        self.perform_all(actions, effects);
+        self.work(now, effects);
     }
 
     fn deadline(&self) -> Option<Time> {
         Some(self.replica.deadline())
     }
 
-    fn wake(&mut self, now: Time, wishes: &mut Vec<Wish>) {
+    fn wake(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.own.push_back(Event::Wake);
-        self.work(now, wishes);
+        self.work(now, effects);
     }
 
     fn complaint(&self) -> Option<String> {
@@ -241,6 +245,6 @@ impl Node for CoreNode {
 /// A client that lacks a body asks within seconds.
 const BLOCKS_KEPT: usize = 4_096;
 
-/// Who lags by seconds finds here what it lacks.
+/// Enough for a replica that lags by seconds.
 const DECISIONS_KEPT: usize = 1_024;
 const DECISIONS_SENT_MAX: usize = 64;

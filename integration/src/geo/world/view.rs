@@ -1,4 +1,4 @@
-//! A deployment as the core knows it.
+//! Translates a deployment into the core's types.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use mod_smart::{Limits, ReplicaId, View};
 
 use super::setup::Setup;
 use crate::geo::deployment::{Deployment, Pattern};
-use crate::sim::genesis::{Writers, opened_with};
+use crate::sim::channel::genesis::{Writers, opened_with};
 use crate::sim::plan::GROUP;
 
 /// The view of a deployment: its replicas in order, so the first one leads.
@@ -31,15 +31,15 @@ pub(super) fn view_of(deployment: &Deployment) -> anyhow::Result<View> {
     })
 }
 
-/// The limits of a replica in a laboratory: no patience runs out, since nobody fails, and a batch takes all that waits.
+/// The limits of a laboratory replica: no timeout fires, since no node fails, and a batch takes all pending requests.
 pub(super) fn limits_of(setup: &Setup) -> Limits {
     Limits {
         tentative: setup.deployment.pattern == Pattern::Tentative,
         instances_open_max: setup.window,
         batch_requests_max: mod_smart::limits::BATCH_REQUESTS_MAX,
-        request_timeout: PATIENCE,
-        request_timeout_max: PATIENCE,
-        pace_floor: PATIENCE,
+        request_timeout: LEADER_TIMEOUT,
+        request_timeout_max: LEADER_TIMEOUT,
+        pace_floor: LEADER_TIMEOUT,
         checkpoint_interval: u64::from(u32::MAX),
         ..Limits::default()
     }
@@ -58,5 +58,5 @@ pub(super) fn application_of(setup: &Setup, view: &View) -> anyhow::Result<Order
     opened_with(view, Writers::Anybody, &size)
 }
 
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3_600);
 const BLOCK_BYTES_MAX: u32 = 64 << 20;

@@ -1,6 +1,6 @@
-//! *Attack.* All of them: for some time one liar, then another, as the seed has it.
+//! *Attack.* All of them: it switches between the other strategies at random.
 //!
-//! *Answer.* Safety does not rest on a liar's being consistent in its lies.
+//! *Defence.* Safety does not depend on a liar's following one strategy.
 
 use mod_smart::{Message, ReplicaId, Time};
 
@@ -16,7 +16,7 @@ struct Any {
 /// The kinds it is made of.
 const KINDS: &[Make] = super::SINGLE;
 
-pub(super) fn make(seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     let liars = (0..).zip(KINDS).map(|(at, make)| make(seed.wrapping_add(at))).collect();
     Box::new(Any { liars, at: (seed % KINDS.len() as u64) as usize, until: Time(0) })
 }

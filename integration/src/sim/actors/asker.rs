@@ -1,23 +1,24 @@
-//! *Attack.* Asks for the same again and again, as fast as its line carries it: bodies that it has, batches, decisions from each
-//! instance on, chunks of states, what waits, and what it says that it missed. A question is some bytes long, an answer may be megabytes.
+//! *Attack.* Amplification: it repeats requests as fast as its link allows, for bodies that it has, batches, decisions
+//! from each instance on, chunks of states, pending requests and messages that it claims to have missed. A request has
+//! a few bytes, an answer may have megabytes.
 //!
-//! *Answer.* What a replica gives away has budgets, for each other one and fetch interval (`mod_smart::limits`). The checker
-//! *amplification* looks at what is sent in the end, whether there is a budget for it or not.
+//! *Defence.* A replica has budgets for what it serves, per peer and fetch interval (`mod_smart::limits`). The checker
+//! *amplification* bounds all traffic, whether or not a budget covers it.
 
 use mod_smart::message::{Propose, Status};
 use mod_smart::{Digest, InstanceId, Message, Regency, ReplicaId};
 
-use super::forge;
+use super::tools::forge;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
 struct Asker {
-    standing: Option<Status>,
+    status: Option<Status>,
     proposed: Option<Propose>,
     stable: InstanceId,
 }
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Asker::default())
 }
 
@@ -28,7 +29,7 @@ impl Actor for Asker {
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
         match &message {
-            Message::Status(status) => self.standing = Some(*status),
+            Message::Status(status) => self.status = Some(*status),
             Message::Checkpoint(signed) => self.stable = signed.vote.instance,
             Message::Propose(propose) => self.proposed = Some(propose.clone()),
             _ => {}
@@ -44,7 +45,7 @@ impl Actor for Asker {
     }
 
     fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        let Some(standing) = self.standing.filter(|_| hand.random.u8(..4) == 0) else { return };
+        let Some(status) = self.status.filter(|_| hand.random.u8(..4) == 0) else { return };
         let Some(to) = forge::somebody(hand) else { return };
         let kind = hand.random.u8(..6);
         for at in 0..AT_ONCE {
@@ -56,12 +57,12 @@ impl Actor for Asker {
                 (1, Some(propose)) => Message::FetchBatch(propose.instance, propose.digest()),
                 (2, _) => Message::FetchChunk(self.stable, (at % 4) as u32),
                 (3, _) => {
-                    let regency = Regency(standing.regency.0.saturating_sub(at % 2));
-                    Message::Status(Status { regency, is_synced: false, is_proposed: false, ..standing })
+                    let regency = Regency(status.regency.0.saturating_sub(at % 2));
+                    Message::Status(Status { regency, is_synced: false, is_proposed: false, ..status })
                 }
                 (4, _) => Message::Probe(at),
                 // Each question looks as if the answer to the one before had come.
-                _ => Message::FetchDecisions(InstanceId((standing.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
+                _ => Message::FetchDecisions(InstanceId((status.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
             };
             hand.send(to, question);
         }

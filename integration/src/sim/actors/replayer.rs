@@ -1,8 +1,8 @@
-//! *Attack.* Keeps everything it ever said or heard, and says it again later: to others, in later regencies, in any order,
-//! much delayed, and old proposals under a new epoch.
+//! *Attack.* Replays what it sent or received: to other replicas, in later regencies, in any order, much delayed, and
+//! old proposals under a new epoch.
 //!
-//! *Answer.* Whatever a message says is tied to its instance, epoch, regency and sender under a signature, or asks for
-//! something that may be asked twice. What was counted is not counted again; what is past is not looked at.
+//! *Defence.* A message is either bound to its instance, epoch, regency and sender by a signature, or is an idempotent
+//! request. Nothing is counted twice, and outdated messages are ignored.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mod_smart::message::Propose;
 use mod_smart::{Epoch, Message, Regency, ReplicaId};
 
-use super::forge;
+use super::tools::forge;
 use crate::sim::actor::{Actor, Hand};
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ struct Replayer {
 /// Messages it keeps; which one makes room is left to chance, so that some grow old.
 const HEARD_MAX: usize = 256;
 
-pub(super) fn make(_seed: u64) -> Box<dyn Actor> {
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
     Box::new(Replayer::default())
 }
 

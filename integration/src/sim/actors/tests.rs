@@ -1,4 +1,4 @@
-//! The liars themselves, without a world: they know each other by name, and no key but their own.
+//! Tests the liars without a world: their names are unique, and they hold only the coalition's keys.
 
 use std::collections::BTreeSet;
 
@@ -103,7 +103,7 @@ fn live(actor: &mut dyn Actor, seed: u64) -> Vec<(ReplicaId, Bytes)> {
     sent.into_iter().filter_map(bytes).collect()
 }
 
-/// What gets through the door of a correct replica.
+/// The messages that a correct replica can decode and verify.
 fn opened(sent: Vec<(ReplicaId, Bytes)>) -> Vec<(ReplicaId, Message)> {
     let view = view();
     let open = |bytes: Bytes| Sealed::<Message>::open(bytes, ReplicaId(1), &view, &Keys).ok();
@@ -131,7 +131,7 @@ fn liars_live_alike_from_the_same_seed() {
     }
 }
 
-/// The liars and whom they heard are no quorum, so nothing that needs one gets through the door.
+/// The liars and the replicas whose votes they received are no quorum, so nothing that needs one verifies.
 #[test]
 fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given() {
     let honest: Vec<Message> = view().replicas().filter(|replica| !LIARS.contains(replica)).flat_map(speech).collect();
@@ -162,7 +162,7 @@ fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given(
 
 #[test]
 fn an_equivocator_tells_the_two_halves_two_stories_and_votes_for_both() {
-    let sent = opened(live(&mut *super::equivocator::make(0), 1));
+    let sent = opened(live(&mut *super::leading::equivocator::make(0), 1));
     let mut proposed = BTreeSet::new();
     let mut voted = BTreeSet::new();
     for (to, message) in sent.into_iter().filter(|(to, _)| !LIARS.contains(to)) {
@@ -190,7 +190,7 @@ fn an_equivocator_tells_the_two_halves_two_stories_and_votes_for_both() {
 #[test]
 fn a_hider_shows_syncs_that_are_valid_and_not_the_honest_one() {
     let honest = speech(ReplicaId(1));
-    let sent = opened(live(&mut *super::hider::make(1), 1));
+    let sent = opened(live(&mut *super::regency::hider::make(1), 1));
     let syncs: Vec<Message> = sent.into_iter().map(|(_, m)| m).filter(|m| matches!(m, Message::Sync(_))).collect();
     assert!(!syncs.is_empty());
     assert!(syncs.iter().any(|sync| !honest.contains(sync)));

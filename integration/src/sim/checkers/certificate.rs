@@ -1,19 +1,20 @@
-//! Every decision has a proof that verifies, and of which every vote that is not a liar's was really cast; every certified
-//! block has a quorum of signers, one of them correct at least. Where replicas only crash nobody sends a WRITE, and one signer
-//! of a block is enough. No checkpoint passes as stable that only liars have voted for.
+//! Proofs and certificates rest on votes that were really cast.
+//!
+//! Every decision has a proof that verifies, and each honest vote in it was cast. Every certified block has a quorum of
+//! signers, at least one of them correct. Under the crash fault model no WRITE is sent, and one signer of a block is
+//! enough. No checkpoint becomes stable by the votes of liars alone.
 
 use std::collections::BTreeSet;
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::{Digest, FaultModel, InstanceId, Message, Record, ReplicaId};
 
-use super::{Checker, Observation, Scene, Standing, signers};
+use super::{Checker, Health, Observation, Scene, signers};
 use crate::sim::keys::Keys;
 
 #[derive(Default)]
 pub(super) struct Certificate {
-    /// What replicas that are no liars have voted. A proof that says more is made of something else, however good its
-    /// signatures look to whoever verifies them.
+    /// The votes of honest replicas. A proof with other votes of theirs is forged, even if its signatures verify.
     cast: BTreeSet<(ReplicaId, Vote)>,
     /// The states that they have voted for.
     states: BTreeSet<(InstanceId, Digest)>,
@@ -40,7 +41,7 @@ impl Checker for Certificate {
                 })?;
                 let (epoch, digest) = (proof.epoch(), proof.digest());
                 let vote = Vote { kind: VoteKind::Accept, instance, epoch, digest };
-                let honest = proof.voters().iter().filter(|voter| scene.standings[voter.index()] != Standing::Liar);
+                let honest = proof.voters().iter().filter(|voter| scene.health[voter.index()] != Health::Liar);
                 match honest.into_iter().find(|voter| !self.cast.contains(&(*voter, vote))) {
                     Some(voter) => Err(format!(
                         "replica {replica} delivers instance {instance} with a vote that replica {voter} never cast"
@@ -66,7 +67,7 @@ impl Checker for Certificate {
                 self.states.insert((signed.vote.instance, signed.vote.digest));
                 Ok(())
             }
-            Observation::Heard(replica, message) => match message.value() {
+            Observation::Received(replica, message) => match message.value() {
                 Message::Stable(stable, _) if !self.states.contains(&(stable.instance(), stable.digest())) => {
                     Err(format!("replica {replica} takes a checkpoint for stable that only liars have voted for"))
                 }

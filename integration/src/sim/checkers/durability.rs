@@ -1,11 +1,11 @@
-//! Nothing leaves a replica before it is durable, and no restart makes a replica go back on its word.
+//! A replica sends nothing before its records are durable, and never contradicts itself after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::{Digest, Epoch, InstanceId, Message, Record, Regency, ReplicaId, RequestId};
 
-use super::{Checker, Observation, Scene, Standing};
+use super::{Checker, Health, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Durability {
@@ -14,7 +14,7 @@ pub(super) struct Durability {
     ordered: BTreeSet<RequestId>,
 }
 
-/// What one replica has written and said.
+/// What one replica has persisted and sent.
 #[derive(Default)]
 struct Word {
     votes_durable: BTreeSet<Vote>,
@@ -40,7 +40,7 @@ impl Checker for Durability {
         match seen {
             Observation::Durable(replica, record) => self.word(*replica).on_durable(record),
             Observation::Lost(replica) => self.word(*replica).on_lost(),
-            Observation::Held(replica, id, digest) if scene.standings[replica.index()] != Standing::Amnesiac => {
+            Observation::Held(replica, id, digest) if scene.health[replica.index()] != Health::Amnesiac => {
                 let is_durable = self.word(*replica).bodies_durable.contains(digest) || self.ordered.contains(id);
                 return if is_durable {
                     Ok(())
@@ -51,7 +51,7 @@ impl Checker for Durability {
             Observation::Delivered(_, decision) => {
                 self.ordered.extend(decision.requests.iter().map(|request| request.value().id));
             }
-            Observation::Sent(replica, message) if scene.standings[replica.index()] != Standing::Amnesiac => {
+            Observation::Sent(replica, message) if scene.health[replica.index()] != Health::Amnesiac => {
                 return self
                     .word(*replica)
                     .on_sent(*replica, message)
@@ -91,7 +91,7 @@ impl Word {
         }
     }
 
-    /// Its word still counts, but nothing of it is on its disk.
+    /// Its earlier messages still bind it, but none of their records is on its disk.
     fn on_lost(&mut self) {
         let Self { votes_sent, proposals_sent, checkpoints_sent, left_for, .. } = std::mem::take(self);
         *self = Self { votes_sent, proposals_sent, checkpoints_sent, left_for, ..Self::default() };
@@ -111,7 +111,7 @@ impl Word {
                 }
                 Ok(())
             }
-            // Who is in a regency wants it, whether it asked for it or was shown that it began.
+            // A replica in a regency supports it, whether it asked for it or was shown that it began.
             Message::Stop(regency) if *regency > self.stopped.max(self.entered) => {
                 Err(format!("sends STOP for regency {regency}, which is not durable"))
             }

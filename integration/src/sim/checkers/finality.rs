@@ -1,7 +1,7 @@
-//! A block that could be shown to a peer with the signatures of a quorum is on the chain.
+//! Every block that could be shown to a peer with a quorum's signatures is on the chain.
 //!
-//! A peer sees what a signature covers: the header and the metadata value. It sees neither who is sure nor the regency, and
-//! a lying frontend can carry to it whatever was ever signed. Liars sign everything.
+//! A peer sees only what a signature covers: the header and the metadata value. It sees neither finality nor regency,
+//! and a malicious frontend can pass it anything that was ever signed. Liars sign everything.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl Checker for Finality {
 
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         match seen {
-            Observation::Foretold(replica, block) => self.sign(scene, *replica, block),
+            Observation::SignedTentatively(replica, block) => self.sign(scene, *replica, block),
             Observation::Cut(replica, block) => {
                 self.decided.entry(block.header.number).or_insert(block.header_hash);
                 self.sign(scene, *replica, block)

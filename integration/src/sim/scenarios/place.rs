@@ -1,4 +1,4 @@
-//! Where hand-set worlds are: a group spread over a continent, calm, with small batches.
+//! The environment of the scenarios: a fault-free group across a continent, with small batches.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use mod_smart::{Limits, View};
 use replica_host::journal::JournalOptions;
 
 use crate::sim::Outcome;
+use crate::sim::channel::genesis::Writers;
+use crate::sim::clients::access::FrontendAccess;
 use crate::sim::clocks::Clocks;
-use crate::sim::doors::Doors;
-use crate::sim::genesis::Writers;
 use crate::sim::network::Delays;
 use crate::sim::plan::{Plan, Rhythm};
 use crate::sim::world::World;
@@ -52,7 +52,7 @@ pub fn wide_area(view: View, lives: Duration) -> Plan {
         hand_over_every: None,
         frontends: FRONTENDS,
         frontend_window: FRONTEND_WINDOW,
-        doors: Doors::default(),
+        access: FrontendAccess::default(),
         clocks: Clocks::default(),
         may_client_lie: false,
         liar_names: 1,
@@ -75,7 +75,7 @@ pub fn saturated(view: View, lives: Duration) -> Plan {
     }
 }
 
-/// Lives a planned world to its end: faults and liveness phase as for any other.
+/// Runs a planned world to its end, through both phases like any other.
 pub fn live(plan: Plan) -> anyhow::Result<Outcome> {
     let mut world = World::of(plan, Rng::with_seed(CHANCE), 0)?;
     world.run();
