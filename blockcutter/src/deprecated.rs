@@ -4,6 +4,7 @@ use crate::opening_votes::OpeningVotes;
 use crate::{OpeningVote, Ordering};
 
 /// The old path of [`crate::request_batch`].
+#[deprecated(since = "0.2.0", note = "use `request_batch`")]
 pub mod bundle {
     /// The old name of [`crate::RequestBatchBuilder`].
     #[deprecated(since = "0.2.0", note = "use `RequestBatchBuilder`")]
@@ -11,6 +12,7 @@ pub mod bundle {
 }
 
 /// The old path of [`crate::opening_votes`].
+#[deprecated(since = "0.2.0", note = "use `opening_votes`")]
 pub mod asks {
     pub use crate::opening_votes::{GenesisDigest, genesis_digest};
 

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,23 @@ use integration::binary::workspace;
 
 /// Lines of the longest source file; a longer one holds more than one noun.
 const FILE_LINES_MAX: usize = 700;
+
+/// Files in the fullest folder of sources.
+const FOLDER_FILES_MAX: usize = 20;
+
+/// The crates of the product. Each may depend on earlier ones only.
+const PRODUCT: [&str; 10] = [
+    "mod-smart",
+    "replica-host",
+    "fabric-proto",
+    "fabric-channel",
+    "frontend-client",
+    "block-store",
+    "blockcutter",
+    "channel-tool",
+    "frontend-shim",
+    "orderer-node",
+];
 
 fn files(ending: &str) -> Vec<PathBuf> {
     let found = files_if_any(ending);
@@ -77,16 +95,7 @@ fn nothing_is_left_open() {
 fn every_crate_forbids_unsafe_code() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
     assert!(read("Cargo.toml").contains("unsafe_code = \"forbid\""));
-    for member in [
-        "blockcutter",
-        "channel-tool",
-        "fabric-channel",
-        "fabric-proto",
-        "frontend-shim",
-        "integration",
-        "mod-smart",
-        "orderer-node",
-    ] {
+    for member in PRODUCT.into_iter().chain(["integration"]) {
         assert!(read(&format!("{member}/src/lib.rs")).contains("#![forbid(unsafe_code)]"), "{member}");
         assert!(read(&format!("{member}/Cargo.toml")).contains("[lints]\nworkspace = true"), "{member}");
     }
@@ -113,7 +122,7 @@ fn nothing_knows_the_machine_it_was_made_on() {
 /// The dependency list is the other half of the promise that `clippy.toml` makes.
 #[test]
 fn the_pure_crates_depend_on_nothing_that_can_act() {
-    for member in ["blockcutter", "fabric-channel", "fabric-proto", "mod-smart"] {
+    for member in ["blockcutter", "fabric-channel", "fabric-proto", "frontend-client", "mod-smart"] {
         let folder = workspace().join(member);
         assert!(folder.join("clippy.toml").exists(), "{member} has no clippy.toml");
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
@@ -124,20 +133,132 @@ fn the_pure_crates_depend_on_nothing_that_can_act() {
     }
 }
 
+/// So the host knows nothing of Fabric, and neither it nor the block store knows the frontend.
+#[test]
+fn dependencies_between_crates_point_one_way() {
+    for (at, member) in PRODUCT.iter().enumerate() {
+        let manifest = fs::read_to_string(workspace().join(member).join("Cargo.toml")).unwrap();
+        for later in &PRODUCT[at + 1..] {
+            assert!(!manifest.contains(&format!("\n{later}.workspace")), "{member} depends on {later}");
+        }
+    }
+}
+
+#[test]
+fn no_folder_is_crowded() {
+    let mut counts: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for path in files(".rs").into_iter().chain(files(".mutant")) {
+        *counts.entry(path.parent().unwrap().to_owned()).or_default() += 1;
+    }
+    let crowded = counts.iter().filter(|(_, count)| **count > FOLDER_FILES_MAX);
+    complain(
+        "crowded folders",
+        &crowded.map(|(path, count)| format!("{}: {count}", path.display())).collect::<Vec<_>>(),
+    );
+}
+
+/// A module and its own submodules may.
+#[test]
+fn no_two_modules_import_each_other() {
+    let modules: BTreeMap<_, _> = files(".rs").into_iter().filter_map(|path| Some((module_of(&path)?, path))).collect();
+    let mut imports = BTreeSet::new();
+    for (module, path) in &modules {
+        let text = fs::read_to_string(path).unwrap();
+        // Imports of tests are indented.
+        let statements = text.split("\nuse ").skip(1).filter_map(|rest| rest.split(';').next());
+        for mut imported in statements.flat_map(|statement| imported_paths(module, statement)) {
+            while !modules.contains_key(&imported) && imported.pop().is_some() {}
+            if !imported.starts_with(module) && !module.starts_with(&imported) {
+                imports.insert((module.join("::"), imported.join("::")));
+            }
+        }
+    }
+    assert!(imports.len() > 500, "only {} imports were understood", imports.len());
+    let mutual = imports.iter().filter(|(one, other)| one < other && imports.contains(&(other.clone(), one.clone())));
+    complain("import cycles", &mutual.map(|(one, other)| format!("{one} and {other}")).collect::<Vec<_>>());
+}
+
+/// The crate's folder and the module path of a file under `src`, unless it holds tests.
+fn module_of(path: &Path) -> Option<Vec<String>> {
+    let relative = path.strip_prefix(workspace()).ok()?.with_extension("");
+    let mut parts: Vec<_> = relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
+    if parts.get(1)? != "src" || parts.iter().any(|part| part.ends_with("tests")) {
+        return None;
+    }
+    parts.retain(|part| !["src", "lib", "mod"].contains(&part.as_str()));
+    Some(parts)
+}
+
+/// What a `use` statement of this module names inside its own crate.
+fn imported_paths(module: &[String], statement: &str) -> Vec<Vec<String>> {
+    let (prefix, list) = statement.split_once('{').unwrap_or((statement, ""));
+    let resolve = |item: &str| {
+        let mut path = module.to_vec();
+        for segment in prefix.split("::").chain(item.trim().split("::")).filter(|segment| !segment.is_empty()) {
+            match segment {
+                "crate" => path.truncate(1),
+                "super" => drop(path.pop()),
+                name => path.push(name.to_owned()),
+            }
+        }
+        path
+    };
+    list.split([',', '}']).map(resolve).collect()
+}
+
+/// The anchors of a page's headings, as GitHub makes them.
+fn anchors(page: &Path) -> BTreeSet<String> {
+    let text = fs::read_to_string(page).unwrap_or_default();
+    let headings = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
+    let is_kept = |it: &char| it.is_alphanumeric() || ['-', '_'].contains(it);
+    headings.map(|heading| heading.to_lowercase().replace(' ', "-").chars().filter(is_kept).collect()).collect()
+}
+
 #[test]
 fn links_between_documents_lead_somewhere() {
     let mut complaints = Vec::new();
     for path in files(".md") {
         let text = fs::read_to_string(&path).unwrap();
-        for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let file = target.split('#').next().unwrap_or_default();
-            if file.is_empty() || file.contains("://") {
-                continue;
-            }
-            if !path.parent().unwrap().join(file).exists() {
+        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for target in targets.filter(|target| !target.contains("://")) {
+            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let page = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
+            if !page.exists() || !anchor.is_empty() && !anchors(&page).contains(anchor) {
                 complaints.push(format!("{}: {target}", path.display()));
             }
         }
     }
     complain("broken links", &complaints);
+}
+
+#[test]
+fn comments_cite_headings_that_exist() {
+    let mut complaints = Vec::new();
+    for path in files(".rs") {
+        let text = fs::read_to_string(&path).unwrap();
+        let comments = text.lines().filter_map(|line| Some(line.split_once("//")?.1));
+        let words =
+            comments.flat_map(|comment| comment.split(|it: char| !it.is_alphanumeric() && !"-_/.#".contains(it)));
+        for (page, anchor) in words.filter_map(|word| word.trim_end_matches('.').split_once(".md#")) {
+            if !anchors(&workspace().join(format!("{page}.md"))).contains(anchor) {
+                complaints.push(format!("{}: {page}.md#{anchor}", path.display()));
+            }
+        }
+    }
+    complain("citations of headings that do not exist", &complaints);
+}
+
+/// A page may shorten a path at its front, as long as some file ends so.
+#[test]
+fn documents_name_source_files_that_exist() {
+    let (sources, mut complaints) = (files(".rs"), Vec::new());
+    for path in files(".md").into_iter().filter(|path| !path.ends_with("CHANGELOG.md")) {
+        let text = fs::read_to_string(&path).unwrap();
+        for name in text.split('`').filter(|code| code.ends_with(".rs") && !code.contains([' ', '*', '\n'])) {
+            if !sources.iter().any(|source| source.ends_with(name)) {
+                complaints.push(format!("{}: {name}", path.display()));
+            }
+        }
+    }
+    complain("files that do not exist", &complaints);
 }

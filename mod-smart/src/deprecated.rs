@@ -16,6 +16,7 @@ impl Sessions {
 }
 
 /// The old path of [`crate::event`] and [`crate::action`].
+#[deprecated(since = "0.2.0", note = "use `event` and `action`")]
 pub mod surface {
     pub use crate::action::*;
     pub use crate::event::*;

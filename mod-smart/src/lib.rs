@@ -37,6 +37,7 @@ pub mod synchronization;
 pub use action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients, Statement, Tentative};
 pub use certificate::{Proof, WriteCertificate};
 pub use checkpoint::{Manifest, StableCheckpoint};
+#[allow(deprecated)]
 pub use deprecated::surface;
 pub use event::Event;
 pub use id::{

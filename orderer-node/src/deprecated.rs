@@ -49,6 +49,7 @@ frontend_shim::moved! {
     participation => crate::channels::participation,
     registrar => crate::channels::registrar,
     replica_task => replica_host::replica::task {
+        pub use replica_host::replica::actions::{name_open_sessions, split};
         pub use replica_host::replica::task::ReplicaStatus as ReplicaStanding;
     },
     room => crate::operations::disk_space,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use blockcutter::BundleBuilder;
+use blockcutter::RequestBatchBuilder;
 use fabric_proto::ChannelId;
 use frontend_client::in_flight::{Answered, InFlight, Origin, RequestCounters};
 use frontend_client::limits::{
@@ -263,7 +263,7 @@ impl RelayTask {
                 self.batches_until = Some(until);
                 return;
             }
-            let mut batch = BundleBuilder::new();
+            let mut batch = RequestBatchBuilder::new();
             let mut waiters = Vec::new();
             while self.queue.front().is_some_and(|next| fits(&batch, next))
                 && let Some(next) = self.queue.pop_front()
@@ -285,21 +285,21 @@ impl RelayTask {
 }
 
 /// The first envelope always fits: admission keeps it within the bounds of a request's body.
-fn fits(batch: &BundleBuilder, next: &Waiting) -> bool {
+fn fits(batch: &RequestBatchBuilder, next: &Waiting) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
             && batch.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
             && has_room_for(batch, &next.channel, &next.order))
 }
 
-fn has_room_for(batch: &BundleBuilder, channel: &ChannelId, order: &Order) -> bool {
+fn has_room_for(batch: &RequestBatchBuilder, channel: &ChannelId, order: &Order) -> bool {
     match order {
         Order::Envelope { sequence, envelope } => batch.has_room_for(channel, *sequence, envelope),
         Order::Config { envelope, .. } => batch.has_room_for_config(channel, envelope),
     }
 }
 
-fn push(batch: &mut BundleBuilder, channel: &ChannelId, order: Order) {
+fn push(batch: &mut RequestBatchBuilder, channel: &ChannelId, order: Order) {
     match order {
         Order::Envelope { sequence, envelope } => batch.push(channel, sequence, envelope),
         Order::Config { sequence, envelope } => batch.push_config(channel, sequence, envelope),

@@ -17,7 +17,7 @@ mod view;
 use std::time::Duration;
 
 use anyhow::ensure;
-use blockcutter::BundleBuilder;
+use blockcutter::RequestBatchBuilder;
 use fastrand::Rng;
 use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
 
@@ -245,7 +245,7 @@ impl<'a> World<'a> {
         let body = match self.setup.engine {
             Engine::Steps => envelope,
             Engine::Core => {
-                let mut bundle = BundleBuilder::new();
+                let mut bundle = RequestBatchBuilder::new();
                 bundle.push(&channel(), 0, envelope);
                 bundle.finish()
             }

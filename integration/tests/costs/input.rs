@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use blockcutter::{BundleBuilder, Command, CutBlock, Ordering, Output, command};
+use blockcutter::{Command, CutBlock, Ordering, Output, RequestBatchBuilder, command};
 use bytes::Bytes;
 use fabric_proto::common::{Block, BlockData};
 use fabric_proto::metadata::{SignerHeader, block_metadata, signatures_slot};
@@ -45,7 +45,7 @@ pub fn envelopes(number: u64) -> Vec<Bytes> {
 /// The body of a request for these.
 pub fn body(envelopes: Vec<Bytes>) -> Bytes {
     let channel = channel();
-    let mut bundle = BundleBuilder::new();
+    let mut bundle = RequestBatchBuilder::new();
     envelopes.into_iter().for_each(|envelope| bundle.push(&channel, 0, envelope));
     bundle.finish()
 }

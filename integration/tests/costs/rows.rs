@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use block_store::body::read_body;
 use block_store::ledger::Ledger;
-use blockcutter::{BundleBuilder, Verification, judge};
+use blockcutter::{RequestBatchBuilder, Verification, judge};
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use integration::sim::keys::Key;
@@ -48,7 +48,7 @@ fn decoded_and_checked() -> Figures {
 fn bundled() -> Figures {
     let (channel, envelopes) = (input::channel(), input::envelopes(0));
     measure(1, || {
-        let mut bundle = BundleBuilder::new();
+        let mut bundle = RequestBatchBuilder::new();
         for envelope in &envelopes {
             assert!(bundle.has_room_for(&channel, 0, envelope));
             bundle.push(&channel, 0, envelope.clone());

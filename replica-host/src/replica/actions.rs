@@ -100,8 +100,8 @@ pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Ve
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use mod_smart::MisbehaviourKind;
     use mod_smart::certificate::{Vote, VoteKind};
-    use mod_smart::surface::MisbehaviourKind;
     use mod_smart::{Digest, Epoch, InstanceId, Misbehaviour, Record, Statement};
 
     use super::*;

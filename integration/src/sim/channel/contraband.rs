@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use blockcutter::{BundleBuilder, Command, command};
+use blockcutter::{Command, RequestBatchBuilder, command};
 use bytes::Bytes;
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::{ChannelConfig, ConfigContent};
@@ -129,7 +129,7 @@ fn rewrapped(content: &ConfigContent, number: u64) -> anyhow::Result<Bytes> {
 }
 
 fn config_body(current: &ChannelConfig, envelope: Bytes) -> Bytes {
-    let mut bundle = BundleBuilder::new();
+    let mut bundle = RequestBatchBuilder::new();
     bundle.push_config(&channel(), current.sequence(), envelope);
     bundle.finish()
 }

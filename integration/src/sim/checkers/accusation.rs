@@ -1,6 +1,6 @@
 //! No correct replica is reported for misbehaviour.
 
-use mod_smart::surface::MisbehaviourKind;
+use mod_smart::MisbehaviourKind;
 
 use super::{Checker, Observation, Scene};
 

@@ -4,7 +4,7 @@
 //! replicas only, repetitions and garbage. It may use more identities than replicas remember. None of this may harm
 //! other clients, except that a group which evicts clients ends their sessions.
 
-use blockcutter::BundleBuilder;
+use blockcutter::RequestBatchBuilder;
 use bytes::Bytes;
 use fastrand::Rng;
 use mod_smart::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX};
@@ -36,7 +36,7 @@ impl LiarClient {
     }
 
     fn request(&mut self, session: SessionId, sequence: Sequence, (config, envelope): (u64, Bytes)) -> Sealed<Request> {
-        let mut bundle = BundleBuilder::new();
+        let mut bundle = RequestBatchBuilder::new();
         // It may name any configuration, which determines where and when its envelope is validated.
         let named = [config, config, config + 1, config.saturating_sub(1)][self.random.usize(..4)];
         bundle.push(&channel(), named, envelope);

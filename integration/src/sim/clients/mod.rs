@@ -7,7 +7,7 @@ mod liar_traffic;
 
 use std::time::Duration;
 
-use blockcutter::BundleBuilder;
+use blockcutter::RequestBatchBuilder;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Request, Sealed};
 
@@ -52,7 +52,7 @@ impl World {
     }
 
     fn submit_one(&mut self, at: usize) {
-        let mut bundle = BundleBuilder::new();
+        let mut bundle = RequestBatchBuilder::new();
         let (least, most) = self.plan.envelopes;
         for _ in 0..self.random.usize(least..=most) {
             self.counts.envelopes += 1;
@@ -90,7 +90,7 @@ impl World {
         }
         match config_envelope(&config, count, number) {
             Ok(envelope) => {
-                let mut bundle = BundleBuilder::new();
+                let mut bundle = RequestBatchBuilder::new();
                 bundle.push_config(&channel(), sequence, envelope);
                 self.submit_body(at, bundle.finish());
             }

@@ -1,6 +1,7 @@
 //! Every type, function and constant that the library crates of the first release export. The compiler is the test.
 //!
-//! Six parts of the node's effects task are missing: the host's trait `Application` has taken their place.
+//! Ten inner parts of the node's modules `effects` and `replica_task` are missing, which no program could use without
+//! a running group. `replica_host::replica::start` has taken their place.
 #![allow(unused_imports, deprecated)]
 
 use blockcutter::admission::{
@@ -265,7 +266,7 @@ use orderer_node::dev::{
 };
 use orderer_node::disk::{DirDisk as _, Disk as _, DiskError as _, DiskFile as _, MemDisk as _, Unsynced as _};
 use orderer_node::disk_thread::{Batch as _, DiskFault as _, DiskFigures as _, DiskMetrics as _, DiskThread as _};
-use orderer_node::effects::{Control as _, DamageSeen as _, MisbehaviourCounts as _, Serving as _};
+use orderer_node::effects::{Control as _, DamageSeen as _, MisbehaviourCounts as _};
 use orderer_node::embedded::{EmbeddedFrontend as _, start as _};
 use orderer_node::error_text::describe as _;
 use orderer_node::fabric_ledger::{FabricBlocks as _, FabricLedgerError as _, chains as _};
@@ -326,9 +327,7 @@ use orderer_node::participation::{
     Registrar as _, RemoveError as _, UpdateError as _, router as _, serve as _,
 };
 use orderer_node::registrar::{HostedGroup as _, Hosting as _, HostingSetup as _, Registrar as _, RegistrarSetup as _};
-use orderer_node::replica_task::{
-    Inbox as _, RegencyChange as _, RegencyChanges as _, ReplicaStanding as _, run as _, split as _, stand as _,
-};
+use orderer_node::replica_task::{RegencyChange as _, RegencyChanges as _, ReplicaStanding as _, split as _};
 use orderer_node::sessions::{Caller as _, SessionEnd as _, SessionHost as _, SessionTable as _, serve as _};
 use orderer_node::signer::{BLOCKS_SIGNING_MAX as _, BlockSigner as _, SignatureStyle as _, SigningJob as _, run as _};
 use orderer_node::status::{
