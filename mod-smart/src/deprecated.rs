@@ -2,10 +2,6 @@
 
 use crate::{RequestId, RequestState, Sessions};
 
-/// The old name of [`RequestState`].
-#[deprecated(since = "0.2.0", note = "use `RequestState`")]
-pub type Standing = RequestState;
-
 impl Sessions {
     /// The old name of [`Sessions::state_of`].
     #[deprecated(since = "0.2.0", note = "use `state_of`")]

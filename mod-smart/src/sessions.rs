@@ -13,8 +13,9 @@ use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};
 
-#[allow(deprecated)]
-pub use crate::deprecated::Standing;
+// The old name. A deprecated type alias would break `use Standing::Fresh`.
+#[doc(hidden)]
+pub use self::RequestState as Standing;
 
 /// The windows of all clients.
 #[derive(Clone, Debug, PartialEq, Eq)]

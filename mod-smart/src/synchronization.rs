@@ -261,7 +261,8 @@ impl Sync {
         self.collects.iter().all(|collect| collect.data.is_grounded(window))
     }
 
-    /// Verifies every STOPDATA, that all are of this regency, and that they come from `n - f` distinct replicas.
+    /// Verifies every STOPDATA, that all are of this regency, and that they come from `n - f` distinct replicas,
+    /// or from a quorum if `f = 0`.
     ///
     /// # Errors
     /// One of these checks fails.

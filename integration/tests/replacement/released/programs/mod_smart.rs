@@ -6,6 +6,7 @@ use bytes::Bytes;
 use mod_smart::id::{Client, FrontendId, GroupId, InstanceId, ReplicaId, RequestId, Sequence, SessionId, Time};
 use mod_smart::quorum::{View, Voters};
 use mod_smart::seal::{Keyring, Reject, Sealed, Signature, Signer};
+use mod_smart::sessions::Standing::Beyond;
 use mod_smart::sessions::{Sessions, Standing};
 use mod_smart::surface::{Action, Event, Recipients};
 use mod_smart::{Limits, Message, Replica, Request};
@@ -91,7 +92,7 @@ fn three_of_four_are_a_quorum() {
 #[test]
 fn a_session_orders_each_request_once() {
     let mut sessions = Sessions::new(4);
-    assert_eq!([1, 5].map(|sequence| sessions.standing(id(sequence))), [Standing::Fresh, Standing::Beyond]);
+    assert_eq!([1, 5].map(|sequence| sessions.standing(id(sequence))), [Standing::Fresh, Beyond]);
     assert!(sessions.order(id(1), InstanceId(1)) && !sessions.order(id(1), InstanceId(2)));
     assert_eq!([1, 5].map(|sequence| sessions.standing(id(sequence))), [Standing::Ordered, Standing::Fresh]);
     assert_eq!(Sessions::decode(sessions.encode(), 4), Ok(sessions));
