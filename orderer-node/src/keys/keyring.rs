@@ -192,8 +192,10 @@ impl std::fmt::Debug for NodeKeyring {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use frontend_shim::release::RELEASE_NOTICE;
     use mod_smart::{Client, Keyring as _, Signer as _};
     use replica_host::keys::frontend::FrontendKey;
+    use replica_host::net::framing::FIRST_NOTICE;
     use replica_host::tls::identity::TlsIdentity;
 
     use super::*;
@@ -204,6 +206,30 @@ mod tests {
 
     fn credential(identity: &TlsIdentity, key: &FrontendKey) -> Credential {
         Credential::issue(GROUP, key.id(), identity).unwrap()
+    }
+
+    #[test]
+    fn a_credential_from_the_mesh_is_passed_on_only_if_an_orderer_organisation_issued_it() {
+        let (authority, stranger) = (TestAuthority::new(), TestAuthority::new());
+        let keyring = NodeKeyring::new(GROUP, Vec::new(), vec![authority.msp("OrdererMSP")]);
+        let mesh: &dyn Announcements = &keyring;
+        let (changes, identity) = (mesh.credential_changes().unwrap(), authority.issue("frontend"));
+        let of = |identity: &TlsIdentity| credential(identity, &FrontendKey::generate().unwrap());
+        assert!(mesh.on_credential(&of(&stranger.issue("stranger"))).unwrap_err().contains("no orderer organisation"));
+        assert!(mesh.credentials().is_empty() && !changes.has_changed().unwrap());
+        for _ in 0..=FRONTENDS_PER_CERTIFICATE_MAX {
+            assert_eq!(mesh.on_credential(&of(&identity)), Ok(()), "a full table is not the sender's fault");
+        }
+        assert_eq!(mesh.credentials().len(), FRONTENDS_PER_CERTIFICATE_MAX);
+        assert!(changes.has_changed().unwrap());
+    }
+
+    #[test]
+    fn a_malformed_notice_is_refused_and_an_unknown_one_passed_over() {
+        let keyring = NodeKeyring::new(GROUP, Vec::new(), Vec::new());
+        let read = |kind| keyring.on_notice(ReplicaId(0), ReplicaId(1), Frame { kind, payload: Bytes::from("x") });
+        assert!(read(FIRST_NOTICE).is_err() && read(RELEASE_NOTICE).is_err());
+        assert_eq!(read(200), Ok(None));
     }
 
     #[test]
