@@ -70,23 +70,32 @@ where
     Registry::default().with(Filter(filter, tables)).with(lines.event_format(Line(tables))).with(LibraryPace::default())
 }
 
-/// Applies a filter to released targets. It sees no fields, because no line of ours is inside a span.
+/// Applies a filter to released targets. Directives that name fields or spans are not supported.
 struct Filter(EnvFilter, &'static [TargetTable]);
 
 impl Layer<Registry> for Filter {
-    fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
-        Interest::sometimes()
+    /// Decides once for each call site, so that a disabled line costs nothing. The filter wants static metadata, which
+    /// is leaked: a few bytes for each call site in a moved module.
+    fn register_callsite(&self, line: &'static Metadata<'static>) -> Interest {
+        let target = released_target(self.1, line.target());
+        if target == line.target() {
+            return self.0.register_callsite(line);
+        }
+        self.0.register_callsite(Box::leak(Box::new(with_target(line, target.into_owned().leak()))))
     }
 
     fn enabled(&self, line: &Metadata<'_>, context: Context<'_, Registry>) -> bool {
-        let (target, fields) = (released_target(self.1, line.target()), FieldSet::new(&[], line.callsite()));
-        let renamed = Metadata::new(line.name(), &target, *line.level(), None, None, None, fields, Kind::EVENT);
-        self.0.enabled(&renamed, context)
+        self.0.enabled(&with_target(line, &released_target(self.1, line.target())), context)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         self.0.max_level_hint()
     }
+}
+
+fn with_target<'a>(line: &Metadata<'_>, target: &'a str) -> Metadata<'a> {
+    let fields = FieldSet::new(&[], line.callsite());
+    Metadata::new(line.name(), target, *line.level(), None, None, None, fields, Kind::EVENT)
 }
 
 /// The default format of `tracing`, with released targets.

@@ -82,7 +82,7 @@ pub struct DevArgs {
     /// End after so many seconds with a check that all nodes agree; without it, run until Ctrl-C
     #[arg(long = "for", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub seconds: Option<u64>,
-    /// What the nodes log: a level, or a list such as info,replica_host::mesh=debug
+    /// What the nodes log: a level, or a list such as info,orderer_node::mesh=debug
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log: String,
 }

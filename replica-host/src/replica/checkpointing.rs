@@ -66,6 +66,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
             let instance = checkpoint.instance;
             let flushed = tokio::select! {
                 flushed = flushed => flushed,
+                // The replica has ended. Without this checkpoint, recovery starts from the one before.
                 () = own.closed() => return,
             };
             if let Err(fault) = flushed {
