@@ -151,7 +151,8 @@ fn peak_bytes() -> usize {
 /// Runs a test of this file in a process of its own, where nothing else takes memory.
 fn run_alone(name: &str) {
     let program = std::env::current_exe().unwrap();
-    let arguments = ["--exact", name, "--ignored", "--nocapture"];
+    let (_, module) = module_path!().split_once("::").unwrap();
+    let arguments = ["--exact", &format!("{module}::{name}"), "--ignored", "--nocapture"];
     let output = std::process::Command::new(program).args(arguments).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     print!("{said}");
@@ -160,7 +161,7 @@ fn run_alone(name: &str) {
 
 #[test]
 fn messages_that_are_never_finished_take_a_bounded_part_of_the_memory() {
-    run_alone("doors::unfinished_messages");
+    run_alone("unfinished_messages");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
