@@ -79,9 +79,12 @@ impl Layer<Registry> for Filter {
     fn register_callsite(&self, line: &'static Metadata<'static>) -> Interest {
         let target = released_target(self.1, line.target());
         if target == line.target() {
-            return self.0.register_callsite(line);
+            return Layer::<Registry>::register_callsite(&self.0, line);
         }
-        self.0.register_callsite(Box::leak(Box::new(with_target(line, target.into_owned().leak()))))
+        Layer::<Registry>::register_callsite(
+            &self.0,
+            Box::leak(Box::new(with_target(line, target.into_owned().leak()))),
+        )
     }
 
     fn enabled(&self, line: &Metadata<'_>, context: Context<'_, Registry>) -> bool {
