@@ -116,7 +116,7 @@ mod tests {
             ("orderer_node::meshes", "orderer.consensus.bft.meshes"),
             ("orderer_node::journal", "orderer.consensus.bft.journal"),
             ("replica_host::mesh::dialer", "orderer.common.cluster.dialer"),
-            ("orderer_node::operations::status", "orderer.operations"),
+            ("orderer_node::operations::http_server", "fabhttp"),
             ("orderer", "orderer.common.server"),
             ("mod_smart", "orderer.consensus.bft"),
             ("hyper::proto::h2", "hyper.proto.h2"),
