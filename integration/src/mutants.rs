@@ -154,6 +154,8 @@ fn cargo<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
         // Thirty builds are more work than thirty short campaigns: the optimiser's costly half does not pay.
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1")
+        // With the one unit of the release profile, every mutant would compile each dependent crate whole.
+        .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256")
         .env("CARGO_PROFILE_RELEASE_DEBUG", "0")
         .env("CARGO_PROFILE_RELEASE_LTO", "off")
         .env("RUSTFLAGS", "-Awarnings")
