@@ -33,6 +33,9 @@ impl io::Write for Paper {
 
 /// The lines of some events under a specification and a format.
 fn written(spec: &str, format: &str, colours: bool, say: impl FnOnce(&LogControl)) -> Vec<String> {
+    // `tracing` caches levels and interests for the whole process, so a log beside this one would change its counts.
+    static ALONE: Mutex<()> = Mutex::new(());
+    let _alone = ALONE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let paper = Paper::default();
     let copy = paper.clone();
     let (control, subscriber) = subscriber(spec, format, colours, move || copy.clone()).unwrap();
