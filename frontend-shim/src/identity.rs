@@ -2,3 +2,4 @@
 
 pub mod local_msp;
 pub mod signing;
+pub mod token;
