@@ -1,4 +1,4 @@
-//! The rules of a Fabric channel: its configuration, its identities and policies, the validity of its blocks.
+//! The rules of a Fabric channel.
 //!
 //! Pure: no I/O, no clock, no thread, no randomness, no map of random order. Every function is total on untrusted
 //! input; errors name the element at fault. All rules follow Fabric's own behaviour (docs/fabric-contract.md:

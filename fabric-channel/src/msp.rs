@@ -1,4 +1,4 @@
-//! Membership service providers (MSPs): which certificates are identities of an organization, and in which roles.
+//! Membership service providers (MSPs): the roles that a certificate has as an identity of an organization.
 //!
 //! `setup` builds a `provider` from its definition; `manager` holds all providers of a channel. A provider builds the
 //! `chain` of a certificate and returns a validated `identity`.

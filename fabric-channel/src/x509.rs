@@ -1,4 +1,4 @@
-//! X.509 certificates and revocation lists, parsed by the rules of Go's standard library.
+//! X.509, parsed by the rules of Go's standard library.
 //!
 //! `certificate` and `crl` are the entry points; the other modules each parse one part. Nothing here decides whether
 //! a certificate is trusted: `msp::chain` does.

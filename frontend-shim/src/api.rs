@@ -1,4 +1,5 @@
-//! Fabric's gRPC interface: Broadcast, Deliver and health, over TLS, TCP and Unix sockets.
+//! Fabric's gRPC interface towards clients.
+//! It serves Broadcast, Deliver and health, over TLS, TCP and Unix sockets.
 
 mod allowance;
 pub mod broadcast;

@@ -1,4 +1,4 @@
-//! The channels this process serves: configuration, ledger and state of each.
+//! The registry of the channels that this process serves.
 //!
 //! Every envelope and Deliver request looks its channel up by name, so lookups take no lock. One thread syncs all
 //! ledgers in turn. A served block is durable at most one interval later; until then it can be recovered from the

@@ -1,4 +1,4 @@
-//! The Fabric identity of this process, which signs blocks and CONFIG envelopes.
+//! The Fabric identity with which this process signs.
 
 pub mod local_msp;
 pub mod signing;

@@ -1,4 +1,4 @@
-//! Compatibility with other releases, on disk and on links.
+//! Compatibility with other releases.
 
 mod notice;
 mod stamp;

@@ -1,4 +1,5 @@
-//! Paths in a crypto folder of cryptogen's layout, with one orderer organisation and one peer organisation.
+//! Paths in a crypto folder of cryptogen's layout.
+//! It has one orderer organisation and one peer organisation.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Processor affinity, to divide the processors between a competing program and the network.
+//! Processor affinity, to keep a competing program off the processors of the network.
 
 use std::fs;
 use std::process;

@@ -1,5 +1,5 @@
-//! Runs a sample of simulated worlds: no property is violated, the sample does enough work, and seeds that once failed
-//! run twice with equal hashes.
+//! No property is violated in a sample of simulated worlds.
+//! The sample has to do enough work. Seeds that once failed run twice, with equal hashes.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use integration::sim::Options;

@@ -1,4 +1,4 @@
-//! Nodes and frontends at the sites of a small matrix order envelopes, with the delays that the matrix gives.
+//! A network at the sites of a small matrix orders envelopes with the delays that the matrix gives.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

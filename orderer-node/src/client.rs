@@ -1,4 +1,4 @@
-//! A client of Fabric's Broadcast and Deliver services.
+//! A client of Fabric's `AtomicBroadcast` service.
 //!
 //! A node uses it to follow channels. `dev`, the tests and the load generator use it to send load.
 //!

@@ -1,4 +1,5 @@
-//! The `orderer-node` program: a node, a whole network on loopback to see it work, and its status.
+//! The `orderer-node` program.
+//! It runs a node or a whole network on loopback, or shows the status of a node.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

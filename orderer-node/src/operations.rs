@@ -1,4 +1,5 @@
-//! The operations endpoint: health, readiness, log levels, version, metrics and a status page, over HTTP.
+//! The operations endpoint: how an operator observes a node over HTTP.
+//! It has health, readiness, log levels, version, metrics and a status page.
 //!
 //! Every answer comes from one [`Snapshot`], taken on request, so an unused endpoint costs nothing. `/healthz`,
 //! `/readyz` and `/version` need no client certificate, because probes have none; with TLS all other paths do. See

@@ -1,4 +1,5 @@
-//! The node's side of frontend sessions: requests come in, answers and signed blocks go out.
+//! The node's side of frontend sessions.
+//! Requests come in. Answers and signed blocks go out.
 //!
 //! Every session is bounded. Its socket is not read while a request waits for room in the verify pool, its answer queue
 //! is as long as a frontend's window, and a subscription holds one block at a time.

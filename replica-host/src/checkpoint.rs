@@ -1,4 +1,5 @@
-//! Checkpoints on disk: the state after an instance, for recovery and for state transfer.
+//! Checkpoints on disk: the state after an instance.
+//! Recovery and state transfer start from them.
 //!
 //! A checkpoint is one file with the state and, once a quorum has signed that state, a second file with the
 //! certificate. The newest state that verifies is used. The newest two are kept, because the newest may turn out to be

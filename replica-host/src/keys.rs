@@ -1,4 +1,4 @@
-//! The keys of members and clients.
+//! The keys by which a replica knows who has signed.
 //!
 //! The group's configuration pins one long-term key for each member ([`MemberKey`], [`PinnedKey`]). Votes are signed
 //! with a [`VoteKey`] derived from it, and a [`VoteBinding`] ties the two together. [`VoteKeys`] holds the verified

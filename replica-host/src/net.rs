@@ -1,4 +1,4 @@
-//! The network layer below the mesh and the clients' sessions.
+//! The network layer below every connection of a replica.
 
 pub mod descriptors;
 pub mod directory;

@@ -1,4 +1,5 @@
-//! Runs one replica: recovery from checkpoint and journal, then the tasks around it.
+//! Runs one replica.
+//! It recovers from checkpoint and journal, then starts the tasks around the replica.
 //!
 //! ```text
 //! mesh -> inbound pool -> replica task -> disk thread -> effects task -> application

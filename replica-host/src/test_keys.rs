@@ -1,4 +1,4 @@
-//! Keys and certificates for tests.
+//! Self-made TLS credentials for tests.
 #![allow(clippy::unwrap_used)]
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};

@@ -1,4 +1,4 @@
-//! TLS for the listener and for outgoing connections.
+//! TLS for the connections of a process, in either direction.
 //!
 //! The listener tells its peers apart by ALPN: gRPC clients (`h2`, or nothing), other replicas ([`ALPN_MESH`]) and
 //! frontends ([`ALPN_FRONTEND`]). It requests a certificate from all of them. Some clients always present one and

@@ -1,4 +1,4 @@
-//! The program as administrators call it: exit codes, reports and files.
+//! The program as administrators call it.
 
 #![allow(clippy::unwrap_used)]
 

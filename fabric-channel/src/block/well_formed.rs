@@ -1,4 +1,4 @@
-//! Whether peers accept the data of a block: every entry has to come out of Go's decoder and encoder unchanged.
+//! Whether peers accept the data of a block: every entry has to survive a round trip through Go's protobuf unchanged.
 //!
 //! This is the verifier's view, for blocks that exist already, wherever they come from. What may be *ordered* is
 //! narrower and decided by [`fabric_proto::canonical`]: unknown fields at the end pass here because peers let them

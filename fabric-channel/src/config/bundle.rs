@@ -1,4 +1,4 @@
-//! Fabric's configuration bundle: a parsed channel configuration that every peer and orderer accepts.
+//! Fabric's configuration bundle: a parsed channel configuration that all of Fabric's nodes accept.
 //!
 //! The rules here are those by which Fabric builds its configuration bundle, no more and no fewer: a configuration that
 //! peers accept has to be accepted, and one that they refuse must never be ordered. What an *orderer* needs beyond that

@@ -1,4 +1,4 @@
-//! The group `/Channel/Orderer` as every peer and orderer accepts it.
+//! The group `/Channel/Orderer` as all of Fabric's nodes accept it.
 //!
 //! Consensus type and consenter mapping are kept unvalidated, as in Fabric's bundle. See
 //! docs/fabric-contract.md#valid-configurations.

@@ -1,4 +1,4 @@
-//! Algorithm identifiers in certificates and revocation lists, parsed as Go parses them.
+//! X.509 algorithm identifiers, parsed as Go parses them.
 
 use aws_lc_rs::digest::{self};
 use fabric_proto::der::{self, Elements, dotted};

@@ -1,4 +1,4 @@
-//! Keys on the curve P-224, which Go supports and aws-lc-rs does not.
+//! Keys on the curve P-224, which Go supports but aws-lc-rs lacks.
 
 use fabric_proto::ecdsa::EcdsaSignature;
 use p224::ecdsa::signature::hazmat::PrehashVerifier as _;

@@ -1,4 +1,4 @@
-//! CONFIG envelopes: what a frontend wraps a replica accepts, and nothing else.
+//! CONFIG envelopes: a replica accepts exactly what a frontend wraps.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};

@@ -1,4 +1,4 @@
-//! A real channel in which every policy is satisfied by nobody's signature, and updates of it.
+//! A real channel that a test can update freely, because no policy asks for a signature.
 
 use bytes::Bytes;
 use fabric_channel::Bundle;

@@ -1,4 +1,4 @@
-//! Identities are remembered, and nobody could tell from a verdict.
+//! The cache of identities never changes a verdict.
 
 use bytes::Bytes;
 use fabric_channel::{Bundle, ChannelConfig, Identity, IdentityError, InvalidIdentity, MspVersion, Msps, serialise};

@@ -1,4 +1,4 @@
-//! A channel of type BFT with as many organizations as one likes, made on the spot, and keys of members who sign.
+//! Generates a channel of type BFT with any number of organizations, whose members can sign.
 
 #![allow(dead_code, reason = "each program uses some of it")]
 

@@ -1,5 +1,4 @@
-//! Which BlockValidation policies need a quorum of the protocol, and which quorums satisfy them: the table of
-//! PROTOCOL.md.
+//! How BlockValidation policies fit the quorums of the protocol: the table of PROTOCOL.md.
 
 use fabric_channel::{ChannelConfig, PolicyFit, PolicyFitError, policy_fit};
 use fabric_proto::common::implicit_meta_policy::Rule;

@@ -1,5 +1,5 @@
-//! The same tree in other bytes: fields and map entries in any order, keys behind their values, and fields of versions
-//! to come.
+//! Other encodings of the same tree.
+//! Fields and map entries come in any order, keys behind their values, and with fields of versions to come.
 
 use std::collections::BTreeMap;
 

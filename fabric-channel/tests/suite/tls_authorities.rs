@@ -1,4 +1,4 @@
-//! Whose TLS certificates belong to an organization, while certificates age and are renewed.
+//! Which TLS certificates belong to an organization over the lifetime of its authorities.
 
 use bytes::Bytes;
 use fabric_channel::{Certificate, Msp, MspVersion};

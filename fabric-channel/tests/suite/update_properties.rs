@@ -1,4 +1,4 @@
-//! Random updates: refused or accepted, never a panic, and always the same result in the same bytes.
+//! A random update has exactly one result, byte for byte, which is never a panic.
 
 use std::collections::BTreeSet;
 

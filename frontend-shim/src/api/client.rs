@@ -1,4 +1,5 @@
-//! A client of the gRPC surface, on encoded messages: for our own tools and tests.
+//! A client of the gRPC surface that works on encoded messages.
+//! Our own tools and tests use it.
 //!
 //! The counterpart of [`crate::api::service`]. It neither signs nor verifies.
 

@@ -1,4 +1,5 @@
-//! The TLS clients that the channels' configurations name: their organizations' authorities, and their consenters.
+//! The TLS clients that the channels' configurations name.
+//! These are the consenters, and whoever an organization's authority has certified.
 
 use block_store::group::contact_of;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Loads the local MSP folder: the certificate in `signcerts/`, its key in `keystore/`, and its authorities.
+//! Loads the local MSP folder.
+//! The certificate is in `signcerts/` and its key in `keystore/`, beside the folders of its authorities.
 //!
 //! Loading fails if every signature would be worthless: the authorities in `cacerts/` did not issue the certificate, or
 //! its key is missing. An expired certificate is only logged as an error, because only a running node can follow the

@@ -1,5 +1,5 @@
-//! Signing as Fabric signs: ECDSA over P-256 and SHA-256, in DER, with the smaller of the two `s` values
-//! (docs/fabric-contract.md#signing).
+//! Signing as Fabric signs (docs/fabric-contract.md#signing).
+//! That is ECDSA over P-256 and SHA-256, in DER, with the smaller of the two `s` values.
 //!
 //! A node signs its blocks with this, and admission signs the CONFIG envelopes of configuration updates.
 

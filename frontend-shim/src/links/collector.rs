@@ -1,4 +1,4 @@
-//! Turns pushed headers and signatures into certified blocks: one task per channel.
+//! Turns the pushes of nodes into certified blocks: one task per channel.
 //!
 //! The collector works on the lowest uncertified block. Once its header is certified ([`frontend_client::tally`]) the
 //! block needs a body. If a node of this process orders the channel, that is the shared ledger's block. Otherwise it is

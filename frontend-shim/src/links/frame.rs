@@ -1,4 +1,4 @@
-//! The messages between a frontend and a node over `ordering-frontend/1`.
+//! The messages of a frontend's session with a node, `ordering-frontend/1`.
 //!
 //! The frontend sends [`Hello`] first; the node answers [`Welcome`] or [`ToFrontend::Refused`]. After that either side
 //! may send at any time. The link authenticates its ends, so only what third parties must verify is signed: requests

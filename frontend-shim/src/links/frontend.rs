@@ -1,4 +1,5 @@
-//! A frontend of one ordering group: its relay, its links to the nodes, and a collector for each of its channels.
+//! Runs the tasks that make up the frontend of one ordering group.
+//! These are its relay, its links to the nodes, and a collector for each of its channels.
 //!
 //! A node embeds one for its own clients, with a link to itself inside the process and the ledger in common; a
 //! standalone process has one for each group whose channels it serves. It tolerates `f` nodes that are down, silent or

@@ -1,4 +1,4 @@
-//! The plain log of the programs `frontend-shim` and `orderer-node`.
+//! The plain log of every program but `orderer`.
 //!
 //! Operators filter and search by a line's target, which `tracing` takes from the module path. A module that moves
 //! keeps its released target, through a table.

@@ -1,4 +1,4 @@
-//! What clients get from Broadcast and Deliver.
+//! What clients get from the gRPC interface.
 
 pub(crate) mod broadcast;
 mod config_updates;

@@ -1,4 +1,4 @@
-//! The frontend from outside: its sockets towards clients and nodes.
+//! The frontend from outside, through its sockets.
 //!
 //! All tests are one program, because each program links the whole gRPC stack.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,5 @@
-//! `bench lan`: the LAN experiments of the thesis (6.2.6 and 6.2.7).
+//! `bench lan`: the LAN experiments of the thesis.
+//! They are in its sections 6.2.6 and 6.2.7.
 //!
 //! Figure 6.12 is how many signatures of blocks a machine makes. Figure 6.13 is throughput over sizes of envelopes,
 //! sizes of blocks, nodes and receivers, under the bound of equation 6.1: no more than signatures times envelopes in a

@@ -1,4 +1,5 @@
-//! `mutants`: puts known mistakes back one by one, in a copy of the tree, and lets the simulator look for them.
+//! `mutants`: checks that the simulator finds each known mistake.
+//! The mistakes are put back one by one, in a copy of the tree.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

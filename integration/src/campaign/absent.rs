@@ -1,4 +1,4 @@
-//! A node is down for thousands of blocks and catches up while the others keep ordering.
+//! A node that was down for thousands of blocks catches up while the others keep ordering.
 
 use std::time::{Duration, Instant};
 

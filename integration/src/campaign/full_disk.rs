@@ -1,4 +1,5 @@
-//! Four nodes share a disk that fills up under load, gets room, and loses its power, again and again.
+//! Four nodes survive a shared disk that keeps filling up under load.
+//! In each round the disk fills up, gets room, and loses its power.
 
 use std::time::{Duration, Instant};
 

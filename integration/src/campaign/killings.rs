@@ -1,4 +1,4 @@
-//! Nodes are killed at random points, all at once or some of them, again and again, under load.
+//! Nodes are killed repeatedly at random points under load, all at once or some of them.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The leader fails under load, is replaced, and rejoins.
+//! The group survives the failure of its leader under load.
+//! The leader is replaced, and rejoins.
 
 use std::time::{Duration, Instant};
 

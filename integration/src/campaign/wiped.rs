@@ -1,4 +1,5 @@
-//! A node loses its disk, and comes back with nothing but its configuration, its keys and the genesis block.
+//! A node recovers from the loss of its disk.
+//! It comes back with nothing but its configuration, its keys and the genesis block.
 
 use std::time::{Duration, Instant};
 

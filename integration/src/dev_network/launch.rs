@@ -1,4 +1,4 @@
-//! Launches `orderer-node dev` as a child process, for tests, `bench` and `wan`.
+//! Launches `orderer-node dev` as a child process.
 
 use std::ffi::OsStr;
 use std::future::ready;

@@ -1,4 +1,5 @@
-//! The experiments of the thesis's chapters 5 and 6 that are about distances, each a named command.
+//! The thesis's experiments about distances, each a named command.
+//! They are from its chapters 5 and 6.
 
 mod leader;
 mod measured;

@@ -1,5 +1,5 @@
-//! How far sites are from each other, as the laboratory counts: in milliseconds and fractions. Tables and files are those of
-//! [`orderer_node::dev::wan`], so that one file serves real processes and the laboratory.
+//! How far sites are from each other, in the laboratory's unit of fractional milliseconds.
+//! Tables and files are those of [`orderer_node::dev::wan`], so that one file serves real processes and the laboratory.
 
 use anyhow::ensure;
 use orderer_node::dev::wan::matrix as wide_area;

@@ -1,4 +1,5 @@
-//! The geo-distribution laboratory: what a request costs between continents, predicted, simulated and planned.
+//! The geo-distribution laboratory: what a request costs between continents.
+//! It predicts, simulates and plans.
 //!
 //! A [`matrix`] of round trips says how far sites are; a [`deployment`] places a group over them. The [`mod@floor`] is what
 //! messages cost at least, computed from distances alone; the [`plan`]ner searches for the deployment with the lowest one; the

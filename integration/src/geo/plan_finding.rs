@@ -1,4 +1,5 @@
-//! Presents a plan: predicted and simulated latencies, the effect of each failure, the configuration.
+//! Presents a plan as a finding.
+//! That has predicted and simulated latencies, the effect of each failure, and the configuration.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Reads the tip and the cutting rules of a channel before the load starts.
+//! Reads the state of a channel before the load starts.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The load generator, which measures throughput, latency and the cost per process.
+//! The load generator, which measures an orderer under load.
+//! It reports throughput, latency and the cost per process.
 //!
 //! It uses only Fabric's Broadcast and Deliver, so it can load any orderer. With `--opaque` it is a frontend itself, as
 //! in the thesis, and connects to the nodes of this project. Definitions:

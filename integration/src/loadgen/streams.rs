@@ -1,4 +1,5 @@
-//! The streams that carry a load into the service and its blocks back.
+//! The streams over which a load reaches the service.
+//! They also bring its blocks back.
 
 pub(crate) mod direct;
 pub(crate) mod direct_lane;

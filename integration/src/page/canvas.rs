@@ -1,4 +1,5 @@
-//! The area of a drawing between its axes: grid, ticks, names of the axes, and where a pair of values is.
+//! The coordinate system of a drawing.
+//! It draws the grid, the ticks and the names of the axes, and places pairs of values.
 
 use super::axis::Axis;
 use super::markup::Markup;

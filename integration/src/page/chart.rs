@@ -1,4 +1,5 @@
-//! Charts of pairs of values: lines, steps (as of a cumulative distribution) and points, with events and bounds.
+//! Charts of pairs of values.
+//! A series is a line, steps (as of a cumulative distribution) or points. Events and bounds can be marked.
 
 use std::fmt::Write;
 

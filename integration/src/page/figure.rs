@@ -1,4 +1,5 @@
-//! What is around every drawing: its title above, the legend, and notes beneath.
+//! The frame around every drawing.
+//! The title stands above it, the legend and the notes beneath.
 
 use super::canvas::straight;
 use super::marker;

@@ -1,4 +1,4 @@
-//! The piece of an axis that is drawn: where it begins and ends, and where its ticks are.
+//! The range of an axis that is drawn, divided by ticks.
 
 use super::axis::{Axis, Scale};
 use super::number;

@@ -1,4 +1,4 @@
-//! Certificates and ECDSA of the verifier, on the `p256` crate: not the library that nodes sign with.
+//! The verifier's cryptography, on the `p256` crate: not the library that nodes sign with.
 
 use p256::ecdsa::signature::Verifier as _;
 use p256::ecdsa::{Signature, VerifyingKey};

@@ -1,4 +1,5 @@
-//! `wan faults`: the node of the leader's site is killed under load and comes back, then that of another site.
+//! `wan faults`: what the outage of one site's node costs the clients.
+//! Under load, the node of the leader's site is killed and comes back, then that of another site.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

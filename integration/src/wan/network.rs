@@ -1,4 +1,5 @@
-//! A network of `orderer-node dev --wan` with a frontend at each site, whose nodes can be killed and started again.
+//! Controls a network of `orderer-node dev --wan` with a frontend at each site.
+//! Its nodes can be killed and started again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

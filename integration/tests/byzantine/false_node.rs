@@ -1,4 +1,5 @@
-//! A malicious replacement for node 4, with its keys, its address and the library.
+//! A malicious replacement for node 4, built from the library.
+//! It has that node's keys and address.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! In-process nodes, with the operations of their administrators and clients.
+//! Nodes that run inside the test's process.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! What is measured with: real envelopes, a channel that takes them, and blocks of them.
+//! The inputs of the measured paths, made from real envelopes.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! A guard of cost that does not need a quiet machine: how often and how much the crates on the path of an envelope
-//! allocate.
+//! Guards the allocations on the path of an envelope: a measure of cost that needs no quiet machine.
 //!
 //! The inputs are fixed, there is one thread, and nothing of the paths measured depends on time or chance, so the figures
 //! are the same on every run. A figure that has doubled fails; so does a limit that would let one double.

@@ -1,4 +1,5 @@
-//! The paths that are measured, each with its inputs made beforehand and everything that grows once already grown.
+//! The measured paths, each in its steady state.
+//! Inputs are made beforehand, and everything that grows once has already grown.
 
 use std::hint::black_box;
 

@@ -1,4 +1,5 @@
-//! `dev` on a genesis block and keys that Fabric's own tools made, with envelopes that Fabric's own client signed.
+//! `dev` on material that Fabric's own tools made.
+//! That is the genesis block, the keys and the signed envelopes.
 
 use integration::client::{broadcast, key_of, occurrences, one_chain};
 use integration::dev_network::DevNetwork;

@@ -1,4 +1,5 @@
-//! All nodes must trust the same frontends, however certificates change and however many frontends there are.
+//! All nodes must trust the same frontends.
+//! That holds however certificates change and however many frontends there are.
 //!
 //! A node that trusts another frontend than the rest would stop them all.
 

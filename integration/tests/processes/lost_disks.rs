@@ -1,4 +1,4 @@
-//! The rules of OPERATIONS.md on backups and lost disks, tested with real processes.
+//! The rules of OPERATIONS.md for recovering a node's disk, tested with real processes.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Everything that is sent is ordered once, and all nodes have the same blocks.
+//! Everything that is sent is ordered once, into the same blocks on all nodes.
 
 use bytes::Bytes;
 use futures::future::try_join_all;

@@ -1,4 +1,5 @@
-//! A process stops reading: memory stays bounded, and the others continue.
+//! One slow process does not harm the others.
+//! Their memory stays bounded, and they continue.
 
 use std::time::Duration;
 

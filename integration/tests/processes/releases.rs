@@ -1,4 +1,5 @@
-//! This release is installed from its packages, and takes the place of itself under load.
+//! This release works when it is installed from its packages.
+//! That includes taking the place of itself under load.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Five nodes with weights and a window order, and a node that is set up differently is told what is different.
+//! A group with settings of its own orders only with members that share them.
+//! Five nodes have weights and a window. A node that is set up differently is told what is different.
 
 use std::path::Path;
 use std::process::Command;

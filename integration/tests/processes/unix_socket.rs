@@ -1,4 +1,4 @@
-//! Broadcast, Deliver and status over Unix sockets.
+//! A node's services over Unix sockets.
 
 use std::process::{Command, Output};
 

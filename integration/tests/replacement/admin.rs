@@ -1,4 +1,4 @@
-//! A minimal HTTP client for the participation API and the operations endpoint.
+//! A minimal client for the HTTP endpoints of an orderer.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

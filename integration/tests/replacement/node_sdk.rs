@@ -1,5 +1,5 @@
-//! Fabric's Node SDK as a client of the `orderer` processes, with independent implementations of gRPC, TLS and
-//! signatures.
+//! Fabric's Node SDK as an independent client of the `orderer` processes.
+//! It has its own implementations of gRPC, TLS and signatures.
 //!
 //! It needs Node. The crate `fabric-sdk` would not, but it is built with `protoc` and brings in the TLS library `ring`,
 //! which `deny.toml` refuses.

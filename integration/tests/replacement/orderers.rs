@@ -1,4 +1,4 @@
-//! Four `orderer` processes, each with nothing but the sample `orderer.yaml` and an environment.
+//! Four `orderer` processes, each configured only by an environment over the sample `orderer.yaml`.
 
 mod chain;
 mod environment;

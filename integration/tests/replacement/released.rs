@@ -1,5 +1,6 @@
-//! The promises of the first release: what it stored opens, and what it showed still stands. Anything may be added.
-//! `tests/data/README.md` describes the data.
+//! The promises of the first release still hold.
+//! What it stored opens, and what it showed still stands. Anything may be added. `tests/data/README.md` describes the
+//! data.
 
 mod archive;
 mod command_lines;

@@ -1,4 +1,5 @@
-//! A config update revokes the rights of frontends and of nodes that fetch blocks, on old and new connections.
+//! A config update revokes the right to read blocks, even on connections that are already open.
+//! That concerns frontends as well as nodes that fetch blocks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Settings of Fabric's `orderer.yaml` that bound what clients may do, and where metrics go.
+//! Optional settings of Fabric's `orderer.yaml` take effect when the environment gives them.
 
 use std::time::{Duration, Instant};
 

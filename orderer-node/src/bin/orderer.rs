@@ -1,4 +1,5 @@
-//! The `orderer` program: this node in the place of Fabric's, with its commands, files and variables.
+//! The `orderer` program: this node in the place of Fabric's.
+//! It has the same commands, files and variables.
 //!
 //! It exits with 0 when it was told to stop, with 1 when it could not start or had to end, and with 2 when its
 //! arguments are wrong.

@@ -1,4 +1,4 @@
-//! Implements the channel participation API on this node's registrar, client service and ledgers.
+//! Implements the channel participation API for this node.
 
 use std::sync::Arc;
 

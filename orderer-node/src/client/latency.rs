@@ -1,4 +1,5 @@
-//! Matches submitted envelopes with delivered ones, to measure latency and loss.
+//! Matches submitted envelopes with delivered ones.
+//! Latency and loss follow from that.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};

@@ -1,4 +1,4 @@
-//! Where a socket listens: a host, as a number or as a name, and a port.
+//! The address on which a socket listens, whose host may be a name.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

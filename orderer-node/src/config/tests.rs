@@ -1,4 +1,4 @@
-//! What a configuration file may say, and what is refused with which words.
+//! Tests of the validation of a configuration file.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! A certificate authority that issues the same subjects, extensions and key type as Fabric's cryptogen.
+//! A certificate authority whose certificates have the form of those of Fabric's cryptogen.
+//! Subjects, extensions and key type are the same.
 //!
 //! Keys are P-256, stored as PKCS#8 in PEM. Signatures on certificates are low-S: Fabric compares identities by their
 //! bytes after normalising high S (docs/fabric-contract.md#identity-validation), so a low-S certificate has only one

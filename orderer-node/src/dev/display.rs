@@ -1,4 +1,4 @@
-//! Console output with a status line, which is rewritten on a terminal and appended elsewhere.
+//! Console output with a status line, which is rewritten in place only on a terminal.
 
 use std::io::{IsTerminal as _, Write as _};
 

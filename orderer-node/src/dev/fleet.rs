@@ -1,4 +1,4 @@
-//! Supervises the processes of the nodes and standalone frontends.
+//! Supervises the processes of a development network.
 
 use std::fs::File;
 use std::io::ErrorKind;

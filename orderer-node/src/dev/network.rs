@@ -1,4 +1,4 @@
-//! Derives the nodes of a network from its genesis block and crypto folder.
+//! Derives the nodes of a network from its genesis block, finding their keys in its crypto folder.
 //!
 //! It also finds a client identity. The two inputs may come from this program or from Fabric's tools. Every mismatch is
 //! reported here, before a port is opened or a process started.

@@ -1,4 +1,5 @@
-//! The keys that one replica accepts: the members' vote keys, and the frontends that are admitted.
+//! The keys whose signatures one replica accepts.
+//! These are the members' vote keys and those of the admitted frontends.
 //!
 //! A frontend's name is its public key, so a sealed request verifies by its own content: the same at every replica,
 //! whatever its clock, configuration or memory. Replicas that differed here would wait for bodies that some of them

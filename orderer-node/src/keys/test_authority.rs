@@ -1,4 +1,4 @@
-//! A TLS authority of an organisation, and keys of consenters, for tests.
+//! Issues the TLS credentials of an organisation's consenters, for tests.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! The HTTP services of a node: administration and operations.
+//! Starts the HTTP services of a node.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The health and readiness checks.
+//! The checks behind the probes of the operations endpoint.
 //!
 //! An orchestrator restarts an unhealthy node, and sends no clients to one that is not ready.
 //!

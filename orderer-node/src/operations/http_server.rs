@@ -1,4 +1,4 @@
-//! A small HTTP/1.1 server for the channel participation API and the operations endpoint.
+//! The small HTTP/1.1 server behind each HTTP endpoint of a node.
 //!
 //! An [`axum::Router`] answers the requests, and finds the client in each ([`Visitor`]). The server keeps clients from
 //! exhausting the node: connections are bounded in number, a request must arrive within [`HttpLimits::read_time_max`],

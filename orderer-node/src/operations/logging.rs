@@ -1,5 +1,5 @@
-//! The log of the `orderer` program, told what to do as Fabric's is: `FABRIC_LOGGING_SPEC` says which lines, and
-//! `FABRIC_LOGGING_FORMAT` how they look. Lines go to standard error.
+//! The log of the `orderer` program, configured as Fabric's is.
+//! `FABRIC_LOGGING_SPEC` says which lines, and `FABRIC_LOGGING_FORMAT` how they look. Lines go to standard error.
 //!
 //! * A specification is `[logger[,logger...]=]level[:...]`; see [`Spec`]. It can be read and replaced while the node
 //!   runs.

@@ -1,4 +1,4 @@
-//! The report of a node with what is around it, for the Unix socket and the `status` command.
+//! The report of a node with what is around it, as the Unix socket serves it to the `status` command.
 
 use std::sync::Arc;
 use std::time::SystemTime;

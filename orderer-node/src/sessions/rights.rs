@@ -1,4 +1,5 @@
-//! The one access rule for subscriptions, single blocks and block readers.
+//! The one access rule for every way of reading blocks.
+//! Those are subscriptions, single blocks and block readers.
 //!
 //! The channel's newest configuration at this node decides, whichever group the caller names and whenever it connected:
 //!

@@ -1,4 +1,4 @@
-//! Tests of read access over real connections, for frontends and for block readers.
+//! Tests of read access over real connections.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;

@@ -1,3 +1,4 @@
+//! The files of a deployment agree with each other.
 //! Image, manifests and unit say the same of users, ports, folders and the version.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,5 @@
-//! The container recipe: what it copies is there, what it builds exists, and its two images offer the same.
+//! The container recipe fits the tree that it builds.
+//! What it copies is there, what it builds exists, and its two images offer the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{PermissionsExt as _, symlink};

@@ -1,5 +1,5 @@
-//! The Kubernetes manifests: what refers to something finds it, a node can be found before it is ready, and it may do no more
-//! than it has to.
+//! The Kubernetes manifests describe a sound deployment.
+//! What refers to something finds it, a node can be found before it is ready, and it may do no more than it has to.
 
 use std::collections::BTreeSet;
 use std::path::Path;

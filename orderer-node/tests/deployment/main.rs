@@ -1,4 +1,5 @@
-//! The container recipe, the Kubernetes manifests and the systemd unit in `configs/`: each by itself, all against each other,
+//! Tests of the deployment files in `configs/`.
+//! The container recipe, the Kubernetes manifests and the systemd unit are checked each by itself, against each other,
 //! and against the program that they start.
 
 #![forbid(unsafe_code)]

@@ -1,4 +1,4 @@
-//! The Kubernetes manifests as objects, and the node's pod in them.
+//! Reads the Kubernetes manifests as objects.
 
 use serde_json::Value;
 

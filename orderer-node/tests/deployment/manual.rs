@@ -1,4 +1,4 @@
-//! What OPERATIONS.md says of alerts and log lines is about alerts that there are and lines that are written.
+//! What OPERATIONS.md explains to the operator exists in the product.
 
 use std::collections::BTreeSet;
 use std::path::Path;

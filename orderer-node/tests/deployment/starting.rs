@@ -1,5 +1,6 @@
-//! The real program, started on the manifests: on the image's file and variables, the config map, and volumes laid out as a
-//! kubelet lays them out. Only the root of the file system and the ports are the test's own.
+//! The real program starts as the manifests would start it.
+//! It gets the image's file and variables, the config map, and volumes laid out as a kubelet lays them out. Only the
+//! root of the file system and the ports are the test's own.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};

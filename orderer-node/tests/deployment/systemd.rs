@@ -1,4 +1,4 @@
-//! The systemd unit: it starts this program, which may write where it has to and nothing else.
+//! The systemd unit starts this program with no more rights than it needs.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! A certificate authority for servers on localhost and their clients.
+//! A certificate authority for TLS on localhost.
 
 use std::path::Path;
 

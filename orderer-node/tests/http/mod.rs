@@ -1,4 +1,4 @@
-//! Asking over HTTP/1.1, byte by byte, so that nothing between the test and the server can smooth things over.
+//! Asking over HTTP/1.1, byte by byte, so that no client library can smooth things over.
 
 #![allow(dead_code, reason = "each program uses some of it")]
 

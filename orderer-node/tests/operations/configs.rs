@@ -1,4 +1,4 @@
-//! Dashboard and alerts ask for nothing that a node does not tell.
+//! The monitoring files in `configs/` ask for nothing that a node does not export.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Paths, methods, statuses, and who may ask.
+//! How the operations endpoint answers each request.
 
 use std::time::Duration;
 

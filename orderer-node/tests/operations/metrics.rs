@@ -1,4 +1,4 @@
-//! What the metrics say of a node, in which names and labels.
+//! The metrics that a node exports.
 
 use orderer_node::operations::render;
 

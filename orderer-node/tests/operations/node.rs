@@ -1,4 +1,4 @@
-//! A node that is told how it is, and the endpoint in front of it.
+//! A fake node behind the real operations endpoint.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

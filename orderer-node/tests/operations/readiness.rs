@@ -1,4 +1,4 @@
-//! `/readyz`: each reason for which a part of the node is of no use, and nothing else.
+//! `/readyz` fails for exactly the reasons for which a part of the node is of no use.
 
 use orderer_node::channels::catch_up::{CatchUpReport, ChannelReport};
 use orderer_node::channels::participation::{ChannelStatus, ConsensusRelation};

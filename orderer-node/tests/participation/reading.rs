@@ -1,4 +1,4 @@
-//! GET: listing channels, looking at one, fetching blocks; and what is refused before any channel is asked.
+//! The GET requests of the participation API.
 
 use orderer_node::channels::participation::{
     ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, ParticipationSettings,

@@ -1,4 +1,4 @@
-//! A registrar that keeps channels in memory and says what the test wants.
+//! A fake registrar in memory, whose answers the test decides.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The server below the API: names and busy ports, slow clients, many clients, an end in good order.
+//! The HTTP server below the participation API.
 
 use std::time::{Duration, Instant};
 

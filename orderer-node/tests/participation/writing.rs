@@ -1,4 +1,4 @@
-//! POST, PUT and DELETE: joining, updating, removing, and every form that is none.
+//! The requests of the participation API that change channels.
 
 use fabric_proto::common::HeaderType;
 use orderer_node::channels::participation::{JoinError, RemoveError, UpdateError};

@@ -1,5 +1,5 @@
-//! The key a replica signs its votes with: Ed25519, because every WRITE and ACCEPT is signed and verified by every
-//! replica.
+//! The key a replica signs its votes with.
+//! It is Ed25519, because every WRITE and ACCEPT is signed and verified by every replica.
 //!
 //! It is derived, not stored: the private key that the group's configuration pins gives the same vote key at every
 //! start and after a restore from the operator's backup, and changes exactly when the group does. The vote key does not

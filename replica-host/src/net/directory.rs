@@ -1,4 +1,4 @@
-//! The current addresses and TLS keys of an ordering group's members.
+//! The current contact data of an ordering group's members.
 //!
 //! The application supplies them in one or more configurations (in Fabric, for example, one per channel), which change
 //! at run time. So nothing caches an address or a key: every dial and every check of a peer looks here. Open links are

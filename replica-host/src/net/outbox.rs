@@ -1,4 +1,5 @@
-//! The queue of encoded frames for one connection, bounded in bytes and in number.
+//! The bounded queue of encoded frames for one connection.
+//! Both their bytes and their number count.
 //!
 //! Producers never wait, so a stalled connection blocks nothing else. At the bound a producer is either refused
 //! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_over_oldest`]). Frames stay across reconnects unless

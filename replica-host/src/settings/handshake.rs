@@ -1,4 +1,4 @@
-//! The parameters in the first frame of every link and session.
+//! The parameters in the first frame of every private connection.
 //!
 //! They let a node that knows the same members under other settings report the difference.
 //!

@@ -1,4 +1,4 @@
-//! Settings as they are written, settled, compared and encoded.
+//! Tests of the settings that members share.
 #![allow(clippy::unwrap_used)]
 
 use mod_smart::codec::{CodecError, Reader, Writer};

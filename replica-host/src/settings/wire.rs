@@ -1,4 +1,5 @@
-//! The encoding of settings, for group ids and handshakes.
+//! The canonical encoding of settings.
+//! Group ids and handshakes use it.
 
 use mod_smart::codec::{CodecError, Reader, Writer};
 

@@ -1,4 +1,4 @@
-//! Loads certificates and private keys from PEM.
+//! Loads a TLS identity from PEM.
 //!
 //! An error names the file and what is wrong with it: these are the mistakes an operator makes.
 

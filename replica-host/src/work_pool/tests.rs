@@ -1,4 +1,4 @@
-//! Fairness and bounds of the pool.
+//! Tests of how the pool shares its capacity.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Tests of the edits, each validated by the rules that orderers and peers apply to its outcome.
+//! Tests of the edits, each validated by the channel's own rules for its outcome.
 
 use bytes::Bytes;
 

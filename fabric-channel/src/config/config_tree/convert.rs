@@ -1,4 +1,4 @@
-//! Conversions between this tree and the generated messages, which hold the known fields only.
+//! Converts this tree to or from the generated messages, which hold the known fields only.
 
 use std::collections::BTreeMap;
 

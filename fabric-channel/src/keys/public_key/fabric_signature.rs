@@ -1,4 +1,4 @@
-//! Verification of Fabric signatures: those over blocks, envelopes and configuration updates.
+//! Verification of the signatures that Fabric's identities make.
 //!
 //! ECDSA signs the SHA-256 digest on every curve, or the SHA3-256 digest if the MSP says so, and must have a low S.
 //! Ed25519 signs the message itself. See docs/fabric-contract.md#signing and

@@ -1,4 +1,5 @@
-//! Blocks: what a verifier says about them as a whole and about header and signatures alone, and their hashes.
+//! The corpus of blocks: each gets the verdict that Fabric gave it.
+//! Hashes are compared too, and so is the verdict on header and signatures alone.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Configuration updates, from the envelope to the next configuration, and CONFIG transactions as peers see them.
+//! The corpus of configuration updates: each has the outcome that it has in Fabric.
+//! That includes the validation of CONFIG transactions by peers.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Corners of Go's parsers that are easy to get wrong, each with generated cases and the verdicts of Fabric's MSP on
-//! them.
+//! Corners of Go's parsers that are easy to get wrong, checked against verdicts of Fabric's MSP on generated cases.
 
 use std::sync::LazyLock;
 

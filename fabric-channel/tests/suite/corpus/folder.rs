@@ -1,5 +1,4 @@
-//! Where a published corpus lies: the folder that `FABRIC_CORPUS` names, its files of JSON Lines, and what stands
-//! beside it.
+//! Finds the files of a published corpus in the folder that `FABRIC_CORPUS` names.
 //!
 //! Files may be packed with `xz`. A corpus `blocks` may be one file, `blocks.jsonl`, or any number of them,
 //! `blocks-1.jsonl` and so on. How many cases there are is for the files to say.

@@ -1,4 +1,4 @@
-//! MSPs and identities: which are valid, and all that is known of those that can be read.
+//! The corpus of identities: each is read as Fabric's MSP reads it.
 
 use std::collections::BTreeMap;
 

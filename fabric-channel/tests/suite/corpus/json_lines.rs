@@ -1,4 +1,5 @@
-//! Reading corpora as they are published: JSON Lines, with configurations and MSPs in a folder `shared` beside them.
+//! Reads corpora in the JSON Lines form in which they are published.
+//! Configurations and MSPs are in a folder `shared` beside them.
 //!
 //! A line that does not read as a case is a failed case with a text, never the end of the test: other halves of the
 //! same corpora may hold what these readers have not seen.

@@ -1,4 +1,5 @@
-//! Mutated configurations, updates, blocks and messages: what Fabric's own code takes is taken here, and nothing else.
+//! Mutated channel data is accepted exactly if Fabric's own code accepts it.
+//! The cases are configurations, updates, blocks and messages.
 
 use std::collections::BTreeMap;
 

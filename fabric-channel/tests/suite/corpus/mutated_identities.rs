@@ -1,4 +1,5 @@
-//! Mutated MSPs, identities, principals and policies: the same verdict as Fabric's own code on each.
+//! Mutated membership data gets the same verdict as from Fabric's own code.
+//! The cases are MSPs, identities, principals and policies.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use fabric_channel::{

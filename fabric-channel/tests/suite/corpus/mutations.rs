@@ -1,5 +1,4 @@
-//! The second corpora: structured mutations of certificates, MSPs, policies and configurations, one JSON object a line,
-//! bytes in hex.
+//! Reads the corpora of structured mutations: one JSON object a line, bytes in hex.
 //!
 //! The packed files hold the very lines that are published. Files of the first corpora can have the same names in a
 //! folder (`identities-2.jsonl` may be a second part of `identities`), so a line is told by what it has.

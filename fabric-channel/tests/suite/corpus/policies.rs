@@ -1,4 +1,5 @@
-//! Policies: those of a configuration by path, and those that come alone, against signers in their order.
+//! The corpus of policies: each is evaluated against its signers as Fabric evaluates it.
+//! A policy stands alone or at a path of a configuration. The order of the signers counts.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Bounds the number of connections and streams; one host may have half of each.
+//! Bounds the concurrency of clients, so that one host takes at most half of it.
+//! Connections and streams each have a bound.
 //!
 //! A connection without a stream is evicted when a new one finds no slot. gRPC clients are notified and reconnect when
 //! they need to, so idle connections do no harm. Anyone can open streams, so they do not protect an unauthorised

@@ -1,4 +1,4 @@
-//! The memory for client messages under way: partly received, or complete and waiting for validation.
+//! The memory for client messages from their first byte until their validation.
 //!
 //! It is bounded in bytes for the process and for each host. A message reserves its whole length before any byte is
 //! kept, so every started message can finish. Short messages have their own quota, which long ones cannot take. A

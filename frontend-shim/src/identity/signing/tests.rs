@@ -1,4 +1,4 @@
-//! Signatures and derived vote keys, checked with another library.
+//! What a signing key produces, checked with another library.
 #![allow(clippy::unwrap_used)]
 
 use aws_lc_rs::signature::Ed25519KeyPair;

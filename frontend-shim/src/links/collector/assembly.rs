@@ -1,4 +1,4 @@
-//! Builds a block from a certified header and a pushed body.
+//! Completes a certified header with the body that was pushed for it.
 
 use block_store::body::read_body;
 use block_store::certificate::{Signed, slot0};

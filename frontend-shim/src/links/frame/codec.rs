@@ -1,4 +1,4 @@
-//! The wire format of the messages between a frontend and a node.
+//! The wire format of `ordering-frontend/1`.
 
 use bytes::Bytes;
 use frontend_client::finality::Finality;

@@ -1,5 +1,5 @@
-//! Blocks that nodes sign before they are decided: final by a quorum of one regency, at a frontend of its own and at
-//! one in a node.
+//! A block that nodes sign before it is decided becomes final by a quorum of one regency.
+//! That holds at a standalone frontend as at one in a node.
 
 use block_store::tentative_blocks::TentativeBlock;
 use fabric_proto::block::header_hash;

@@ -1,4 +1,4 @@
-//! What the experiments of chapter 5 share: sites by name, and a group measured against its floor.
+//! A group at named sites, measured against its floor, for the experiments of chapter 5.
 
 use anyhow::Context as _;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Matches sent envelopes with delivered ones, to measure latency, loss and duplicates.
+//! Matches sent envelopes with delivered ones.
+//! Latency, loss and duplicates follow from that.
 //!
 //! It is pure: times are arguments. An envelope is identified by its key alone. Settled envelopes are remembered in a
 //! ring of bounded size; the senders bound those in flight.

@@ -1,4 +1,4 @@
-//! Converts the plan and the tallies of a load into the parts of a report.
+//! Describes a finished load in the terms of a report.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

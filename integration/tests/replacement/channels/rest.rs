@@ -1,4 +1,4 @@
-//! A group without channels ends, and restarts on demand.
+//! A group without channels rests until it is needed again.
 
 use std::fs;
 use std::time::Duration;

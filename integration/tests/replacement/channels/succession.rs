@@ -1,4 +1,5 @@
-//! Consenters that are added, removed and get new keys while clients send and nodes crash.
+//! The consenters of a channel change under load, with nothing lost.
+//! They are added, removed and get new keys, also while nodes crash.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! A real peer and Fabric's tools while the consenters of their channel change under load.
+//! A real peer follows a channel whose consenters change under load.
+//! Fabric's own tools make the changes.
 
 use fabric_proto::common::Status;
 use integration::site::wait_until;

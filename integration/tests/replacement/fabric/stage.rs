@@ -1,5 +1,5 @@
-//! Four `orderer` processes whose channel `osnadmin` has joined, a real peer that follows it, and its administrators'
-//! tools.
+//! A channel on four `orderer` processes, operated with Fabric's own programs.
+//! `osnadmin` has joined it, and a real peer follows it.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Our orderers take over from stopped Fabric orderers, with their configuration, keys, folders and chains.
+//! Our orderers take over from stopped Fabric orderers, on the files that those left.
 
 use std::fs;
 use std::path::PathBuf;

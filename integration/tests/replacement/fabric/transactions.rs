@@ -1,5 +1,5 @@
-//! Transactions of a real peer's clients, endorsed by the peer and ordered by the `orderer` processes. The chaincode
-//! runs as a service in the test itself.
+//! A real peer commits endorsed transactions that the `orderer` processes have ordered.
+//! The chaincode runs as a service in the test itself.
 
 use integration::fabric::Chaincode;
 

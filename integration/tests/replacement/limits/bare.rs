@@ -1,4 +1,5 @@
-//! HTTP/2 frame by frame, for what no client library does: messages without an end, and streams that take no answer.
+//! HTTP/2 frame by frame, for what no client library does.
+//! That is a message without an end, or a stream that takes no answer.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Bounds the memory and disk that the holder of a frontend's certificate can consume.
+//! Bounds the resources that the holder of a frontend's certificate can consume.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! How the nodes of a life are set up, and how they come to their channel.
+//! How the nodes of a life come to their channel.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

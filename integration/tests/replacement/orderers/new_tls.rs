@@ -1,4 +1,4 @@
-//! A second TLS authority of the orderers' organisation, and a certificate for a node that gets a new key.
+//! A second TLS authority of the orderers' organisation, which certifies the new key of a node.
 
 use std::path::{Path, PathBuf};
 

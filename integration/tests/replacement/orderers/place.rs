@@ -1,4 +1,4 @@
-//! The ports and the temporary folder that one network of orderers occupies.
+//! The resources of the machine that one network of orderers occupies.
 
 use bytes::Bytes;
 use integration::binary;

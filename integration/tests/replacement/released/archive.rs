@@ -1,4 +1,4 @@
-//! The folder of a network of the first release, and today's nodes on a copy of it.
+//! Runs today's nodes on a copy of a network that the first release left on disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};

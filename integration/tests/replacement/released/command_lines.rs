@@ -1,4 +1,4 @@
-//! Every command, argument, flag and named value that `--help` of the first release lists.
+//! Everything that `--help` of the first release lists is still offered.
 
 use std::collections::BTreeSet;
 use std::process::Command;

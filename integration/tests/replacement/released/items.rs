@@ -1,4 +1,5 @@
-//! Every type, function and constant that the library crates of the first release export. The compiler is the test.
+//! Every item that the library crates of the first release export.
+//! The compiler is the test.
 //!
 //! Ten inner parts of the node's modules `effects` and `replica_task` are missing, which no program could use without
 //! a running group. `replica_host::replica::start` has taken their place.

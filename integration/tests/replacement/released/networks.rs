@@ -1,4 +1,5 @@
-//! Networks that the first release left on disk open with nothing lost and order on, at their level and at the next.
+//! Networks that the first release left on disk continue with nothing lost.
+//! They order on at their level and at the next.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The operations endpoint of the first release: its routes, its metrics, and the keys and types of its JSON.
+//! The operations endpoint still offers everything that it did in the first release.
+//! That is its routes, its metrics, and the keys and types of its JSON.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Flow control between one source and the ledger.
+//! Flow control for the blocks that one source sends to the ledger.
 //!
 //! Bounds the outstanding requests and the blocks that are being verified. It does no I/O.
 

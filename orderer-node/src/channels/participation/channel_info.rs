@@ -1,4 +1,4 @@
-//! The types in which the API describes channels and blocks.
+//! The data types of the participation API.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! Collects [`Settings`] from the file and the environment, with notices about unknown or ignored keys.
+//! Collects [`Settings`] from their sources, with notices about unknown or ignored keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Typed access, by key, to the values of the file and the environment.
+//! Typed access, by key, to the collected settings.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

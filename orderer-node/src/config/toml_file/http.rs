@@ -1,4 +1,4 @@
-//! The `[admin]` and `[operations]` sections: listeners for HTTP.
+//! The section of an HTTP listener: `[admin]` or `[operations]`.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tests of the options `--channels`, `--frontends` and `--verification`.
+//! Tests of the options that shape a network for measurements.
+//! These are `--channels`, `--frontends` and `--verification`.
 
 use std::fs;
 use std::net::TcpListener;

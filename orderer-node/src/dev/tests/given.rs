@@ -1,4 +1,4 @@
-//! Tests with valid and faulty material from Fabric's tools.
+//! Tests of the validation of material from Fabric's tools.
 
 use std::fs;
 use std::path::{Path, PathBuf};

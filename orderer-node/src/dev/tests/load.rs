@@ -1,4 +1,4 @@
-//! Tests of the load client against this project's Broadcast and Deliver.
+//! Tests of the load client against this project's gRPC service.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,4 @@
-//! An in-process ordering service without consensus: Broadcast and Deliver over a ledger.
+//! An in-process ordering service without consensus, over a real ledger.
 //!
 //! The ledger can also be filled with real blocks.
 

@@ -1,4 +1,4 @@
-//! `dev --wan`: emulates wide-area delays between nodes and frontends.
+//! `dev --wan`: emulates wide-area delays between the processes of a network.
 //!
 //! It needs no network emulator of the operating system: each process dials a [`relay`] instead of every node at
 //! another site. A client is at the site of its frontend, so its traffic is not delayed.

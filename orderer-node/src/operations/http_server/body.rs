@@ -1,4 +1,5 @@
-//! Reading the body of a request: bounded in bytes and in time.
+//! Reads the body of a request within its limits.
+//! Both its size and its duration are bounded.
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};

@@ -1,5 +1,5 @@
-//! TLS of an HTTP server, as the sections `Admin.TLS` and `Operations.TLS` of `orderer.yaml` describe it
-//! (docs/fabric-contract.md#orderer-settings).
+//! TLS of an HTTP server, as `Admin.TLS` or `Operations.TLS` of `orderer.yaml` describes it.
+//! See docs/fabric-contract.md#orderer-settings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

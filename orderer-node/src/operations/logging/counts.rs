@@ -1,4 +1,4 @@
-//! How many entries the log has seen: Fabric's `logging_entries_checked` and `logging_entries_written`.
+//! Counts the entries of the log for Fabric's `logging_entries_*` metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

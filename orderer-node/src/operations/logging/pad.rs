@@ -1,4 +1,4 @@
-//! Widths and precisions of Go's format verbs: `.4s`, `-10s`, `04x`.
+//! The padding of Go's format verbs, as in `.4s`, `-10s` or `04x`.
 
 /// How a text or number is laid out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The client side: Broadcast, Deliver, connections, and what this node's frontends have seen of each node.
+//! The metrics of this node's frontends.
+//! They cover Broadcast, Deliver, connections, and what the frontends have seen of each node.
 
 use frontend_shim::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};

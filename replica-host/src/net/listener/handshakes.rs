@@ -1,4 +1,4 @@
-//! Handshakes in progress: bounded in time and number, each in its own task.
+//! Bounds the handshakes in progress, each of which has its own task.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};

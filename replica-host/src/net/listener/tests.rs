@@ -1,4 +1,4 @@
-//! The listener over loopback: the right acceptor for each protocol, slow and wrong handshakes, busy ports.
+//! Tests of the listener over loopback.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Every message, its bytes, and bytes that are none.
+//! Tests of the wire format of `ordering-frontend/1`.
 #![allow(clippy::unwrap_used)]
 
 use fabric_proto::ChannelId;

@@ -1,4 +1,4 @@
-//! Real blocks of a channel `bftch`, and blocks made to follow them.
+//! A chain of the channel `bftch` that continues its real blocks with generated ones.
 
 use std::path::Path;
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! The same network on a channel of type etcdraft: the configuration names no identities, and any writer signs blocks.
+//! The same network on a channel of type etcdraft, where any writer may sign blocks.
+//! Such a configuration names no identities.
 
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, ConfigContent};

@@ -1,4 +1,5 @@
-//! An ordering group for tests: keys, a genesis block, a chain of signed blocks, and nodes that do what a test says.
+//! An ordering group whose nodes do what a test says.
+//! It comes with keys, a genesis block and a chain of signed blocks.
 
 mod etcdraft;
 pub mod world;

@@ -1,4 +1,4 @@
-//! A frontend with one channel, and four nodes that say to it what a test makes them say.
+//! A frontend of one channel, connected to four scripted nodes.
 
 use std::time::Duration;
 

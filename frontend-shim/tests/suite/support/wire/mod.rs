@@ -1,4 +1,5 @@
-//! The corpus `wire`: what real Fabric orderers answered, and channels in the state in which they were asked.
+//! The corpus `wire`: what real Fabric orderers answered.
+//! Each case gets a channel in the state in which the orderer was asked.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! A node that lacks blocks, and sources of every kind.
+//! Tests of a node that fetches missing blocks from sources of every kind.
 #![allow(clippy::unwrap_used)]
 
 mod sources;

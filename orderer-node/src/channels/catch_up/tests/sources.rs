@@ -1,4 +1,5 @@
-//! Test sources: the real block server, and malicious ones that know the chain but send something else.
+//! Sources of blocks for tests.
+//! One is the real block server. The malicious ones know the chain but send something else.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The shutdown and restart of one group in a running node. `registrar/idle_groups.rs` decides when.
+//! Suspends one group of a running node until it is needed again.
+//! `registrar/idle_groups.rs` decides when.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What the common deployers set, over our sample file: every set loads, and means what its deployer means by it.
+//! What each common deployer sets over our sample file loads with the meaning that it intends.
 
 use super::*;
 
