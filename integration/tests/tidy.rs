@@ -15,7 +15,8 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 10] = [
+const PRODUCT: [&str; 11] = [
+    "input-files",
     "mod-smart",
     "replica-host",
     "fabric-proto",
