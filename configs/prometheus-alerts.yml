@@ -1,4 +1,4 @@
-# Alerts for ordering nodes. Each is something that a person must look at; OPERATIONS.md says what to do.
+# Alerts for ordering nodes. Each is something that a person must look at; docs/troubleshooting.md says what to do.
 # The job that scrapes the operations endpoints of the nodes is expected to be called "orderer".
 groups:
   - name: ordering-service

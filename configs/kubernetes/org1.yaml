@@ -150,7 +150,7 @@ spec:
             defaultMode: 0440
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
-  # Kept when the StatefulSet is deleted. Do not restore it from a snapshot: OPERATIONS.md, "Back up, lose, restore".
+  # Kept when the StatefulSet is deleted. Do not restore it from a snapshot: docs/backup-and-recovery.md.
   volumeClaimTemplates:
     - metadata:
         name: data

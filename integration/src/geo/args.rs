@@ -76,7 +76,7 @@ pub struct WorldArgs {
     /// Each direction takes half of its own round trip. Floors stay those of the mean of both.
     #[arg(long, global = true)]
     pub each_direction: bool,
-    /// Work costs time, as measured on the machine of BENCHMARKS.md.
+    /// Work costs time, as measured on the machine of docs/benchmarks.md.
     #[arg(long, global = true)]
     pub cpu: bool,
     /// A sync of the disk takes so many microseconds.

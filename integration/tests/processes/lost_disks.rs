@@ -1,4 +1,4 @@
-//! The rules of OPERATIONS.md for recovering a node's disk, tested with real processes.
+//! The rules of docs/backup-and-recovery.md, tested with real processes.
 
 use std::fs;
 use std::path::PathBuf;

@@ -35,7 +35,7 @@ async fn a_development_network_runs_from_a_package() {
         run(Command::new("tar").args(["--strip-components=1", "-xf"]).arg(archive).current_dir(root)).unwrap();
         (root.join("bin"), root.to_owned())
     };
-    assert!(["OPERATIONS.md", "docs/upgrading.md", "LICENSE"].iter().all(|page| manual.join(page).exists()));
+    assert!(["README.md", "docs/upgrading.md", "LICENSE"].iter().all(|page| manual.join(page).exists()));
     PROGRAMS.iter().for_each(|name| assert_names_its_release(&bin, name));
     try_out(&bin, &["--base-port".into(), free_ports(4).unwrap().to_string().into()]).unwrap();
 }

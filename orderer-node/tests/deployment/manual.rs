@@ -1,22 +1,20 @@
-//! What OPERATIONS.md explains to the operator exists in the product.
+//! What the manual explains to the operator exists in the product.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::{config, tree};
 
-fn manual() -> String {
-    std::fs::read_to_string(tree().join("OPERATIONS.md")).unwrap()
-}
-
 /// The rows of the tables in a section, each as its cells.
-fn rows(section: &str) -> Vec<Vec<String>> {
-    let manual = manual();
-    let text = manual.split(&format!("\n## {section}\n")).nth(1).unwrap_or_else(|| panic!("no section {section}"));
-    let text = text.split("\n## ").next().unwrap();
-    let lines = text.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
-    // The first names the columns; the line of dashes below it has no spaces.
-    lines.skip(1).map(|line| line.split(" | ").map(str::to_owned).collect()).collect()
+fn rows(page: &str, heading: &str) -> Vec<Vec<String>> {
+    let manual = std::fs::read_to_string(tree().join("docs").join(page)).unwrap();
+    let text = manual.split(&format!("\n{heading}\n")).nth(1).unwrap_or_else(|| panic!("{page} has no {heading}"));
+    let marks = heading.split(' ').next().unwrap();
+    let text = text.split(&format!("\n{marks} ")).next().unwrap();
+    // Each table begins with the names of its columns and a line of dashes.
+    let tables = text.split("\n\n").map(str::trim).filter(|paragraph| paragraph.starts_with('|'));
+    let lines = tables.flat_map(|table| table.lines().skip(2));
+    lines.map(|line| line.trim_matches(['|', ' ']).split(" | ").map(str::to_owned).collect()).collect()
 }
 
 /// What stands between backquotes.
@@ -29,7 +27,7 @@ fn every_alert_has_its_row_and_every_row_its_alert() {
     let rules = config("prometheus-alerts.yml");
     let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     let alerts: BTreeSet<String> = names.map(str::to_owned).collect();
-    let rows = rows("What each alert means");
+    let rows = rows("troubleshooting.md", "## Alerts");
     let explained: BTreeSet<String> = rows.iter().flat_map(|row| quoted(&row[0])).collect();
     assert!(alerts.len() >= 20, "{alerts:?}");
     assert_eq!(explained, alerts);
@@ -62,7 +60,7 @@ fn collect(folder: &Path, text: &mut String) {
 
 #[test]
 fn every_log_line_that_is_explained_is_written_somewhere() {
-    let (sources, rows) = (sources(), rows("What each log line means"));
+    let (sources, rows) = (sources(), rows("troubleshooting.md", "## Log messages"));
     assert!(rows.len() > 30, "{}", rows.len());
     for row in rows {
         assert!(["info", "warn", "error"].contains(&row[0].as_str()) && row.len() == 3, "{row:?}");
@@ -74,11 +72,22 @@ fn every_log_line_that_is_explained_is_written_somewhere() {
     }
 }
 
+#[test]
+fn every_refusal_that_is_explained_is_given_somewhere() {
+    let (sources, rows) = (sources(), rows("troubleshooting.md", "### Clients get SERVICE_UNAVAILABLE"));
+    assert!(rows.len() > 5, "{rows:?}");
+    for text in rows.iter().flat_map(|row| quoted(&row[0])) {
+        assert!(sources.contains(&text), "no program answers {text:?}");
+    }
+}
+
 /// Whoever runs a node looks for these words when something has gone wrong.
 #[test]
 fn the_folders_that_are_named_are_those_of_a_data_folder() {
     let sources = sources();
-    for row in rows("Back up, lose, restore").iter().filter(|row| row.len() == 3) {
+    let rows = rows("backup-and-recovery.md", "## The data folder");
+    assert!(rows.len() > 10, "{rows:?}");
+    for row in rows {
         for path in quoted(&row[0]).iter().filter(|path| path.contains('/')) {
             let parts = path.trim_end_matches('/').split('/').filter(|part| !part.contains(['<', '*']));
             for part in parts {

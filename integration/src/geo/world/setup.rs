@@ -103,7 +103,7 @@ impl Weather {
 }
 
 impl Cost {
-    /// One processor of the machine that `BENCHMARKS.md` describes: P-256 signatures, small messages over TCP, one disk.
+    /// One processor of the machine of `docs/benchmarks.md`: P-256 signatures, small messages over TCP, one disk.
     #[must_use]
     pub const fn measured() -> Self {
         Self {
