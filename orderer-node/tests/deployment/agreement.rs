@@ -92,13 +92,13 @@ fn the_manifests_name_the_image_of_this_version_as_the_recipe_does() {
 
 #[test]
 fn the_operator_is_told_of_each_of_them() {
-    let manual = std::fs::read_to_string(tree().join("OPERATIONS.md")).unwrap();
+    let manual = std::fs::read_to_string(tree().join("docs/install.md")).unwrap();
     for file in [
         "configs/Containerfile",
         "configs/kubernetes/common.yaml",
         "configs/kubernetes/org1.yaml",
         "configs/orderer.service",
     ] {
-        assert!(manual.contains(&format!("]({file})")), "OPERATIONS.md does not link {file}");
+        assert!(manual.contains(&format!("](../{file})")), "docs/install.md does not link {file}");
     }
 }

@@ -180,7 +180,7 @@ fn fixture() -> PathBuf {
 
 /// Every command of the manual on every node, before the next one.
 async fn follow_the_manual(fabric: &Fabric, orderers: &mut Orderers) {
-    let manual = fs::read_to_string(binary::workspace().join("OPERATIONS.md")).unwrap();
+    let manual = fs::read_to_string(binary::workspace().join("docs/migrate-from-fabric.md")).unwrap();
     let (_, block) = manual.split_once("<!-- the commands below are executed by a test -->\n```sh\n").unwrap();
     let lines = block.split_once("```").unwrap().0.lines();
     let commands: Vec<&str> = lines.map(|line| line.split(" # ").next().unwrap_or_default().trim()).collect();

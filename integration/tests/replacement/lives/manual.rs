@@ -1,4 +1,4 @@
-//! Executes the procedures of OPERATIONS.md line by line, as read from the page.
+//! Executes the procedures of the manual line by line, as read from its pages.
 //!
 //! A shell expands each line. `channel` is our tool and file commands are the system's. The test emulates `osnadmin`,
 //! `peer`, `curl` and `systemctl`, so that a life needs neither Fabric nor systemd. An unknown line fails the life.
@@ -28,7 +28,7 @@ use crate::orderers::CHANNEL;
 impl Life {
     /// Executes the procedure of this name for a node.
     pub(super) async fn follow(&mut self, procedure: &str, id: u16) {
-        let manual = fs::read_to_string(workspace().join("OPERATIONS.md")).unwrap();
+        let manual = PAGES.map(|page| fs::read_to_string(workspace().join(page)).unwrap()).concat();
         let heading = format!("<!-- executed by a test: {procedure} -->\n```sh\n");
         let (_, rest) = manual.split_once(&heading).unwrap_or_else(|| panic!("the manual has no {heading}"));
         let lines = rest.split_once("```").unwrap().0.replace("\\\n", "").replace("mychannel", CHANNEL);
@@ -150,6 +150,8 @@ fn shell(command: &str, variables: &BTreeMap<String, String>) -> String {
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
+
+const PAGES: [&str; 2] = ["docs/consenters.md", "docs/backup-and-recovery.md"];
 
 const AROUND_AN_UPDATE: u64 = 15;
 
