@@ -1,32 +1,33 @@
-# An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric v2.x or v3.x can be used as it is; this one
-# shows every key that means something here, with its default unless said otherwise.
+# An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 works as it is. This one shows
+# the keys that have an effect here. Values are the defaults, unless a comment names another default.
+# docs/configuration.md is the reference.
 #
-# The file is looked for in $FABRIC_CFG_PATH, then in the working directory, then in /etc/hyperledger/fabric. Relative paths are
-# relative to the folder of this file. Every key can be overridden by a variable: General.TLS.Enabled by
-# ORDERER_GENERAL_TLS_ENABLED. Lists are written [a, b], durations 500ms, 20s or 1h2m, sizes 1048576, 10 KB or 1 MB.
-# What is logged, and how it looks, is said by FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT.
+# `orderer` looks for the file in $FABRIC_CFG_PATH, then in the working directory, then in /etc/hyperledger/fabric.
+# Relative paths start at the folder of this file. A variable overrides a key: ORDERER_GENERAL_TLS_ENABLED sets
+# General.TLS.Enabled. Lists are [a, b], durations 500ms, 20s or 1h2m, sizes 1048576, 10 KB or 1 MB.
+# FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT control the log.
 
 General:
-  # Where applications and peers connect, and the other nodes too unless Cluster has a listener of its own. The address is an
-  # IP address or a name of this machine; the port 0 lets the system choose.
+  # Where applications and peers connect, and the other nodes too unless Cluster has its own listener. The address is
+  # an IP address or a name of this machine. Port 0 lets the system choose.
   ListenAddress: 127.0.0.1
   ListenPort: 7050
 
   TLS:
-    # Nodes always speak TLS with each other: this is false only where Cluster has a listener of its own. (Default: false.)
+    # Nodes always use TLS with each other, so this may be false only if Cluster has its own listener.
+    # Default: false, with no certificate and no key.
     Enabled: true
     Certificate: tls/server.crt
     PrivateKey: tls/server.key
-    # true: a client must show a certificate under an authority of one of the channels' organisations or of ClientRootCAs.
-    # false: a client certificate is asked for and not checked.
+    # true: a client needs a certificate under an authority of a channel's organisation or of ClientRootCAs.
+    # false: a client certificate is requested but not verified.
     ClientAuthRequired: false
     ClientRootCAs: []
-    # A client's certificate that was good so long ago is accepted too: for clients whose certificates have ended and have to be
-    # replaced.
+    # Also accept client certificates that were valid this long ago, so that expired ones can be replaced.
     TLSHandshakeTimeShift: 0s
 
   Keepalive:
-    # A connection that was idle for so long is pinged, and closed if there is no answer in time.
+    # A connection that is idle this long is pinged, and closed if no answer comes in time.
     ServerInterval: 7200s
     ServerTimeout: 20s
 
@@ -38,10 +39,10 @@ General:
   MaxSendMsgSize: 104857600
 
   Throttling:
-    # Envelopes per second of all clients together; 0 is no bound. Only for clients whose certificates are required and checked
-    # (TLS.ClientAuthRequired). Each has an equal share, and so has each of their organisations.
+    # Envelopes a second of all clients together; 0 is no limit. It applies only with TLS.ClientAuthRequired. Clients
+    # get equal shares, and so do their organisations.
     Rate: 0
-    # A client that was silent for so long has no share any more.
+    # A client that is idle this long loses its share.
     InactivityTimeout: 5s
 
   Cluster:
@@ -50,11 +51,11 @@ General:
     ListenPort:
     ServerCertificate:
     ServerPrivateKey:
-    # What this node shows when it connects to the others; the channel configuration must name it. Without these two it is what
-    # it shows as a server.
+    # The certificate with which this node dials the others; the channel configuration must name its key. Without
+    # these two, the server certificate is used.
     ClientCertificate:
     ClientPrivateKey:
-    # How long before a certificate of this node ends its end is warned of.
+    # How early the log warns that a certificate of this node expires.
     CertExpirationWarningThreshold: 168h
 
   # Channels are joined with osnadmin; a system channel (file) is not supported.
@@ -85,9 +86,10 @@ FileLedger:
   # Ledgers, checkpoints and (unless Consensus.WALDir is set) journals live below this folder.
   Location: /var/hyperledger/production/orderer
 
-# Health, metrics, log levels and version, over HTTP. Leave ListenAddress empty for none. With TLS, /metrics and /logspec want a
-# client certificate and /healthz and /version do not, unless ClientAuthRequired asks everybody for one.
+# Health, metrics, log levels and version, over HTTP. With TLS, /metrics and /logspec need a client certificate.
+# /healthz, /readyz and /version need one only with ClientAuthRequired.
 Operations:
+  # Default: not served.
   ListenAddress: 127.0.0.1:8443
   TLS:
     Enabled: false
@@ -98,24 +100,26 @@ Operations:
     TLSHandshakeTimeShift: 0s
 
 Metrics:
-  # prometheus (asked for at the operations listener), statsd (sent to a server), or disabled.
+  # prometheus (served at the operations listener), statsd (sent to a server), or disabled.
   Provider: disabled
   Statsd:
     # udp or tcp
     Network: udp
+    # No default: statsd needs it.
     Address: 127.0.0.1:8125
     WriteInterval: 30s
     # What every name begins with.
     Prefix:
 
-# The channel participation API, which osnadmin uses. Leave ListenAddress empty for none. With TLS, client certificates are
-# required: ClientAuthRequired must be true then. (Its default is false, as in Fabric.)
+# The channel participation API, which osnadmin uses. Without TLS it accepts everybody.
 Admin:
+  # Default: not served.
   ListenAddress: 127.0.0.1:9443
   TLS:
     Enabled: false
     Certificate:
     PrivateKey:
+    # Must be true with TLS. Default: false.
     ClientAuthRequired: true
     ClientRootCAs: []
     TLSHandshakeTimeShift: 0s
@@ -131,23 +135,23 @@ Consensus:
   # /var/hyperledger/production/orderer/etcdraft/wal, counts as not set if FileLedger.Location has been changed and this has not.
   WALDir:
 
-# What Fabric's orderer has no words for. The whole section may be left away.
+# Settings that Fabric's orderer does not have. The whole section is optional.
 BFT:
-  # full: nothing leaves the node before the disk has it. none is for comparisons only; a crash of the machine may then make the
-  # node contradict itself.
+  # full: the node syncs its disk before it acknowledges or votes. none is for measurements only: a power loss can
+  # then make the node cast conflicting votes.
   Durability: full
 
-  # full: this node verifies the signature of every envelope against the Writers policy of its channel. frontends: it leaves that
-  # to the frontends, of which none may lie then; configurations are verified all the same.
+  # full: this node verifies every envelope's signature against the channel's Writers policy. frontends: only the
+  # frontends do, so no frontend or node may be malicious. Configuration updates are always verified.
   Verification: full
 
-  # Serve Broadcast and Deliver from this process. Switch it off where separate frontends do that.
+  # Serve Broadcast and Deliver from this process. Turn it off if only standalone frontends should.
   EmbeddedFrontend: true
 
-  # Tell what each stage of an envelope's way costs in processor time (status, metrics). That costs less than 1 % of the whole.
+  # Measure the processor time of each stage of the pipeline (docs/monitoring.md#processor-time-by-stage).
   StageTimes: true
 
-  # Time every entry to a stage, not one of 16 for all. That costs up to a twentieth of what the node does.
+  # Time every stage entry instead of one in 16. This costs more processor time.
   StageTimesExact: false
 
   # Genesis blocks of channels to join at start, besides those joined with osnadmin.
@@ -155,39 +159,39 @@ BFT:
 
   # The protocol between the nodes.
   Ordering:
-    # How long an envelope waits to be ordered before this node asks the others about it; after twice as long it wants another
-    # leader. Decisions that take longer raise it by themselves, up to the maximum.
+    # A request that waits this long is forwarded to all nodes. After twice as long, this node asks for a leader
+    # change. Slow decisions raise the timeout, up to the maximum.
     RequestTimeout: 400ms
     RequestTimeoutMax: 10s
-    # What a decision takes on average where nodes are far apart: four times the longest way between two of them. No leader is
-    # replaced for being slow below that and a third more, and no timeout is shorter. 0 where all are near.
+    # For distant nodes: four times the longest one-way delay between two of them (docs/wide-area.md). 0 for nodes
+    # that are near each other.
     DecisionTime: 0s
-    # Decisions between two checkpoints. At each the nodes compare their states, and let go of the journal before the one before.
-    # Must be the same on all nodes of a group.
+    # Decisions between two checkpoints. Keep it equal on all nodes of a group.
     CheckpointInterval: 150
-    # Most requests (bundles of envelopes) that a leader puts in one decision.
+    # The most requests (bundles of envelopes) that this node proposes at once.
     BatchRequestsMax: 400
-    # The level that this node consents to. A group rises to it once all its members do, and there is no way back (docs/levels.md).
+    # The level that this node consents to. Raising it cannot be undone (docs/levels.md).
     Level: 1
-    # How long a group without channels must be quiet before it ends. Keep it the same on all nodes, or they keep waking each other.
+    # How long a group without channels must be quiet before it ends. Keep it equal on all nodes.
     RestTime: 5m
 
-    # What the members of a group share. It is part of the group's name, so it must be the same on all nodes (and frontends of
-    # their own), and stays as it was when the first channel of the group was joined (OPERATIONS.md, Settings that nodes share).
-    # byzantine: some nodes may lie. crash: they fall silent at worst; one that lies breaks the group.
+    # The next six settings must be equal on all nodes and standalone frontends of a group. They cannot be changed
+    # once a channel is joined (docs/configuration.md#shared-settings).
+    #
+    # byzantine: up to f nodes may be malicious. crash: nodes may only stop; one malicious node can break the group.
     FaultModel: byzantine
-    # Spare nodes, and the ids of the consenters that weigh more: a quorum needs fewer nodes if they are among them.
-    # Needs n = 3f + 1 + Delta consenters, 2f of them heavy. 0 and none: all weigh the same.
+    # Spare nodes, and the ids of the consenters with more weight. This needs 3f + 1 + delta consenters, of which 2f
+    # are heavy. With 0 and none, all weigh the same.
     Delta: 0
     Heavy: []
     # The ids of the consenters that lead first, in this order; the others follow by id.
     Leaders: []
-    # How many decisions may be under way at once.
+    # How many instances may be open at once.
     Window: 1
-    # Blocks leave before they are decided, on channels whose BlockValidation allows it.
+    # Sign blocks one round before the decision, on channels whose BlockValidation policy allows it.
     Tentative: false
 
-  # Unix sockets: Broadcast and Deliver for programs on this machine, and the status page. Empty for none.
+  # Unix sockets: Broadcast and Deliver for programs on this machine, and `orderer-node status`. Empty for none.
   Sockets:
     Broadcast:
     Status:
