@@ -263,3 +263,21 @@ fn documents_name_source_files_that_exist() {
     }
     complain("files that do not exist", &complaints);
 }
+
+/// The README's table of figures has the columns: what, figure, name of the benchmark.
+#[test]
+fn the_figures_of_the_readme_are_those_of_the_benchmarks() {
+    fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
+        text.lines().filter_map(|line| line.strip_prefix('|')).map(|row| row.split('|').map(str::trim).collect())
+    }
+    let [readme, benchmarks] =
+        ["README.md", "docs/benchmarks.md"].map(|page| fs::read_to_string(workspace().join(page)).unwrap());
+    let section = readme.split("\n## ").find(|section| section.starts_with("Performance\n")).unwrap();
+    let headlines: Vec<_> = rows(section).skip(2).collect();
+    assert!(!headlines.is_empty());
+    for headline in headlines {
+        let (figure, name) = (headline[1], headline[2]);
+        let row = rows(&benchmarks).find(|row| row[0] == name).unwrap_or_else(|| panic!("no benchmark {name}"));
+        assert!(row.iter().any(|cell| cell.split(' ').next() == Some(figure)), "{name} is not {figure}: {row:?}");
+    }
+}
