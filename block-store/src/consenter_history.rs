@@ -1,7 +1,8 @@
 //! Reads from a ledger's config blocks which group ordered which blocks.
 //!
 //! A config block that names other consenters is the last block of the old group. The group of the new consenters
-//! continues after it (PROTOCOL.md#normal-phase, Succession). The chain alone shows how often and where that happened.
+//! continues after it (docs/internals/membership.md#succession). The chain alone shows how often and where that
+//! happened.
 
 use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
 use fabric_proto::common::Block;

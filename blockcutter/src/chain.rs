@@ -6,7 +6,7 @@
 //!
 //! Sources: `docs/fabric-contract.md#block-hashes`, `docs/fabric-contract.md#block-metadata`,
 //! `docs/fabric-contract.md#block-signatures`, `docs/fabric-contract.md#block-cutting`; cuts by time,
-//! `PROTOCOL.md#normal-phase`.
+//! `docs/internals/protocol.md#cuts-by-time`.
 
 use std::sync::Arc;
 use std::time::Duration;

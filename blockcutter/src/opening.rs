@@ -1,6 +1,6 @@
 //! How a channel begins in a group: with its genesis block, or at the tip of an existing chain.
 //!
-//! The second way moves a channel to the group of its new consenters (`PROTOCOL.md#normal-phase`, "Succession").
+//! The second way moves a channel to the group of its new consenters (`docs/internals/membership.md#succession`).
 //! Everything that is transferred is a function of the chain: its last config block, its tip, and the digests of the
 //! last ordered envelopes. So every member that holds the chain casts the same vote, whether or not it was in the old
 //! group.

@@ -1,9 +1,9 @@
 //! The replicas' votes to open a channel.
 //!
 //! A channel opens when a quorum votes for the same genesis block, or for the same tip of a chain that other nodes
-//! ordered so far (`PROTOCOL.md#normal-phase`, "Opening"). Only digests are kept: the vote that completes a quorum
-//! carries the block. A replica's later vote replaces its earlier one, so an administrator can join again after joining
-//! with the wrong file.
+//! ordered so far (`docs/internals/membership.md#joining-and-opening`). Only digests are kept: the vote that completes
+//! a quorum carries the block. A replica's later vote replaces its earlier one, so an administrator can join again
+//! after joining with the wrong file.
 
 use std::collections::BTreeMap;
 

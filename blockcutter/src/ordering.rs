@@ -5,7 +5,7 @@
 //!
 //! A channel opens when a quorum votes for one genesis block, or for one tip of a chain that other nodes ordered so
 //! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
-//! replicas vote for it (`PROTOCOL.md#actors`, `PROTOCOL.md#normal-phase`).
+//! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 pub(crate) mod forgetting;
 

@@ -2,7 +2,7 @@
 //!
 //! A decided block stays. A tentative one was written by a quorum in one regency and stays unless that regency ends too
 //! early; it is final once a quorum of nodes has signed it in *the same* regency, for then a quorum holds the
-//! certificate that binds its instance (PROTOCOL.md#normal-phase, Tentative blocks). A signature marked as decided
+//! certificate that binds its instance (docs/internals/weights.md#tentative-blocks). A signature marked as decided
 //! counts with those of any regency: a correct node marks only final blocks so, and a malicious node could as well
 //! claim that regency.
 

@@ -1,10 +1,10 @@
 //! Tracks a frontend's requests until the nodes hold them.
 //!
 //! A request goes to every node at once. It is *held* when `f + 1` nodes report it durable: one of them is correct and
-//! will get it ordered (PROTOCOL.md#normal-phase). It leaves the table when every node has acknowledged it, or some
-//! time after it is held. A request that a node could not take, being disconnected, behind or overloaded, is *owed* to
-//! it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to that node;
-//! ending a session takes `f + 1` nodes, and so does raising the next session's number.
+//! will get it ordered (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged
+//! it, or some time after it is held. A request that a node could not take, being disconnected, behind or overloaded,
+//! is *owed* to it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to
+//! that node; ending a session takes `f + 1` nodes, and so does raising the next session's number.
 //!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
 

@@ -207,46 +207,129 @@ fn imported_paths(module: &[String], statement: &str) -> Vec<Vec<String>> {
     list.split([',', '}']).map(resolve).collect()
 }
 
-/// The anchors of a page's headings, as GitHub makes them.
-fn anchors(page: &Path) -> BTreeSet<String> {
-    let text = fs::read_to_string(page).unwrap_or_default();
-    let headings = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
-    let is_kept = |it: &char| it.is_alphanumeric() || ['-', '_'].contains(it);
-    headings.map(|heading| heading.to_lowercase().replace(' ', "-").chars().filter(is_kept).collect()).collect()
+/// The lines of a page outside its blocks of code.
+fn prose(text: &str) -> impl Iterator<Item = &str> {
+    let mut is_code = false;
+    text.lines().filter(move |line| {
+        let is_fence = line.trim_start().starts_with("```");
+        is_code ^= is_fence;
+        !is_code && !is_fence
+    })
+}
+
+/// The anchors of a page's headings, as GitHub makes them. It numbers those that repeat.
+fn anchors(text: &str) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    for heading in prose(text).filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')) {
+        let is_kept = |it: &char| it.is_alphanumeric() || ['-', '_'].contains(it);
+        let plain: String = heading.trim().to_lowercase().replace(' ', "-").chars().filter(is_kept).collect();
+        let numbered = (1..).map(|number| format!("{plain}-{number}"));
+        let unused = std::iter::once(plain.clone()).chain(numbered).find(|anchor| !anchors.contains(anchor));
+        anchors.extend(unused);
+    }
+    anchors
+}
+
+fn has_anchor(page: &Path, anchor: &str) -> bool {
+    anchor.is_empty() || fs::read_to_string(page).is_ok_and(|text| anchors(&text).contains(anchor))
+}
+
+/// The targets inside the tree of a page's links and pictures: inline, by reference and in HTML.
+fn links(text: &str) -> Vec<&str> {
+    let mut targets = Vec::new();
+    for line in prose(text) {
+        let inline = ["](", "src=\"", "href=\""].into_iter().flat_map(|opening| line.split(opening).skip(1));
+        let defined = line.split_once("]: ").filter(|(label, _)| label.starts_with('[') && !label.contains(']'));
+        let rests = inline.chain(defined.map(|(_, rest)| rest));
+        targets.extend(rests.filter_map(|rest| rest.split([')', '"', ' ']).next()));
+    }
+    targets.retain(|target| !target.contains(':'));
+    targets
+}
+
+/// The file that a link on this page leads to, if it exists with the link's anchor.
+fn follow(page: &Path, target: &str) -> Option<PathBuf> {
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let path = if file.is_empty() { page.to_owned() } else { page.parent()?.join(file) };
+    path.canonicalize().ok().filter(|path| !target.is_empty() && !file.starts_with('/') && has_anchor(path, anchor))
+}
+
+/// Everything that the README leads to, over any number of pages.
+fn reachable() -> BTreeSet<PathBuf> {
+    let mut reached = BTreeSet::new();
+    let mut next = vec![workspace().join("README.md").canonicalize().unwrap()];
+    while let Some(path) = next.pop() {
+        if reached.insert(path.clone()) && is_page(&path) {
+            let text = fs::read_to_string(&path).unwrap();
+            next.extend(links(&text).into_iter().filter_map(|target| follow(&path, target)));
+        }
+    }
+    reached
+}
+
+fn is_page(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "md")
+}
+
+/// All pages, with those in folders of test data that other pages link to.
+fn pages() -> BTreeSet<PathBuf> {
+    let found = files(".md").into_iter().map(|path| path.canonicalize().unwrap());
+    found.chain(reachable().into_iter().filter(|path| is_page(path))).collect()
+}
+
+#[test]
+fn links_and_anchors_are_read_as_github_reads_them() {
+    let page = "# One, `two`\n```sh\n# comment [a](code.md)\n```\n## One two\n#hash\n\
+                [b](b.md#x \"title\") ![c](c.svg) [d](https://d.example) <img src=\"e.svg\">\n[f]: f.md\n";
+    assert_eq!(Vec::from_iter(anchors(page)), ["one-two", "one-two-1"]);
+    assert_eq!(links(page), ["b.md#x", "c.svg", "e.svg", "f.md"]);
+
+    let page = workspace().join("CONTRIBUTING.md");
+    for sound in ["#contributing", "docs/../CONTRIBUTING.md#contributing", "docs/pictures/envelope.svg", "configs"] {
+        assert!(follow(&page, sound).is_some(), "{sound}");
+    }
+    for broken in ["", "#absent", "README.md#absent", "docs/absent.md", "docs/pictures/absent.svg", "configs#x", "/"] {
+        assert_eq!(follow(&page, broken), None, "{broken}");
+    }
 }
 
 #[test]
 fn links_between_documents_lead_somewhere() {
     let mut complaints = Vec::new();
-    for path in files(".md") {
+    for path in pages() {
         let text = fs::read_to_string(&path).unwrap();
-        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for target in targets.filter(|target| !target.contains("://")) {
-            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let page = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
-            if !page.exists() || !anchor.is_empty() && !anchors(&page).contains(anchor) {
-                complaints.push(format!("{}: {target}", path.display()));
-            }
-        }
+        let broken = links(&text).into_iter().filter(|target| follow(&path, target).is_none());
+        complaints.extend(broken.map(|target| format!("{}: {target}", path.display())));
     }
     complain("broken links", &complaints);
 }
 
 #[test]
-fn comments_cite_headings_that_exist() {
-    let mut complaints = Vec::new();
-    for path in files(".rs") {
+fn the_readme_leads_to_every_page_and_picture_of_the_manual() {
+    let (reached, mut manual) = (reachable(), Vec::new());
+    walk(&workspace().join("docs").canonicalize().unwrap(), "", &mut manual);
+    let lost = manual.iter().filter(|path| !reached.contains(*path));
+    complain("no link leads to", &lost.map(|path| path.display().to_string()).collect::<Vec<_>>());
+}
+
+/// In comments, messages and configuration files. A citation may have more or fewer folders at its front than the page.
+#[test]
+fn the_code_cites_pages_and_headings_that_exist() {
+    let (root, pages, mut complaints) = (workspace().canonicalize().unwrap(), pages(), Vec::new());
+    let endings = [".rs", ".toml", ".yaml", ".yml", ".json", ".mutant", ".service", "Containerfile"];
+    for path in endings.into_iter().flat_map(files_if_any).filter(|path| !path.ends_with("tidy.rs")) {
         let text = fs::read_to_string(&path).unwrap();
-        let comments = text.lines().filter_map(|line| Some(line.split_once("//")?.1));
-        let words =
-            comments.flat_map(|comment| comment.split(|it: char| !it.is_alphanumeric() && !"-_/.#".contains(it)));
-        for (page, anchor) in words.filter_map(|word| word.trim_end_matches('.').split_once(".md#")) {
-            if !anchors(&workspace().join(format!("{page}.md"))).contains(anchor) {
-                complaints.push(format!("{}: {page}.md#{anchor}", path.display()));
+        for word in text.split(|it: char| !it.is_alphanumeric() && !"-_/.#".contains(it)) {
+            let word = word.trim_matches(['.', '/']);
+            let (name, anchor) = word.split_once('#').unwrap_or((word, ""));
+            let name = Path::new(name);
+            let is_named = |page: &&PathBuf| page.ends_with(name) || name.ends_with(page.strip_prefix(&root).unwrap());
+            if is_page(name) && !pages.iter().filter(is_named).any(|page| has_anchor(page, anchor)) {
+                complaints.push(format!("{}: {word}", path.display()));
             }
         }
     }
-    complain("citations of headings that do not exist", &complaints);
+    complain("citations of pages or headings that do not exist", &complaints);
 }
 
 /// A page may shorten a path at its front, as long as some file ends so.

@@ -55,7 +55,7 @@ pub const SESSION_STEP_MAX: u64 = 60_000_000;
 /// Most clients in the replicated state. Another one evicts the client that has been inactive for the most instances.
 pub const CLIENTS_MAX: usize = 1024;
 
-/// The configurable limits of a replica. The defaults are those of `PROTOCOL.md#defaults`.
+/// The configurable limits of a replica. The defaults are those of `docs/internals/protocol.md#defaults`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Most requests a leader puts in a batch. At most [`BATCH_REQUESTS_MAX`].

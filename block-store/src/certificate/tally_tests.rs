@@ -92,7 +92,7 @@ fn a_signature_counts_for_its_signer_its_header_and_its_value_only() {
     assert!(tally.examine(*signer, push, &verifier).is_err(), "under another number");
 }
 
-/// WHEAT: thesis 5.3.2, and PROTOCOL.md#normal-phase.
+/// WHEAT: thesis 5.3.2, and docs/internals/weights.md#tentative-blocks.
 #[test]
 fn tentative_pushes_count_together_in_one_regency_and_with_decided_ones() {
     use Finality::{Decided, Tentative};

@@ -77,14 +77,14 @@ impl OrderingGroup {
         if let Some(lighter) = fit.lighter.filter(|_| is_weighted && !is_crash_only) {
             remarks.push(format!(
                 "peers of this channel believe blocks that {} sign, which are no quorum of the group by weight: give the policy \
-                 /Channel/Orderer/BlockValidation the weights of the group (PROTOCOL.md, Settings)",
+                 /Channel/Orderer/BlockValidation the weights of the group (docs/internals/weights.md)",
                 name_consenters(&lighter)
             ));
         }
         if let Some(wanting) = fit.wanting {
             remarks.push(format!(
                 "{} are a quorum of the group and do not satisfy the policy BlockValidation of this channel: its blocks wait for \
-                 more signatures than the group needs, and lose what the settings gain (PROTOCOL.md, Settings)",
+                 more signatures than the group needs, and lose what the settings gain (docs/internals/weights.md)",
                 name_consenters(&wanting)
             ));
         }

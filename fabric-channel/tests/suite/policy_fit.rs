@@ -1,4 +1,4 @@
-//! How BlockValidation policies fit the quorums of the protocol: the table of PROTOCOL.md.
+//! How BlockValidation policies fit the quorums of the protocol: the table of docs/internals/weights.md.
 
 use fabric_channel::{ChannelConfig, PolicyFit, PolicyFitError, policy_fit};
 use fabric_proto::common::implicit_meta_policy::Rule;

@@ -48,7 +48,7 @@ pub(crate) async fn reach(
 
 impl Reach {
     /// A new group needs a quorum to begin. One that tolerates no fault needs all its members
-    /// (PROTOCOL.md#durability-checkpoints-state-transfer, A lost disk).
+    /// (docs/internals/recovery.md#a-lost-disk).
     ///
     /// # Errors
     /// The reachable consenters could not order anything.

@@ -5,7 +5,7 @@
 //! selection rule). That is why the signatures of such a quorum, all from one regency, make a block final before it is
 //! decided.
 //!
-//! The model shows that three conditions are needed (`PROTOCOL.md#how-it-is-checked`). The certificate is durable
+//! The model shows that three conditions are needed (`docs/internals/testing.md#model`). The certificate is durable
 //! before it has any effect. All earlier instances are delivered, or tentatively delivered in the same regency. No SYNC
 //! has carried the instance over, because a Fabric peer sees no regency and would combine signatures of several
 //! regencies over equal bytes.

@@ -1,9 +1,10 @@
 //! A small exhaustive model of the protocol: the rules themselves are checked, not the code that follows them.
 //!
-//! This is an independent, abstract restatement of `PROTOCOL.md`. Of the crate it uses the quorum arithmetic and nothing
-//! else: not the replica, not its messages. Each model is a few pages, is explored breadth first to its end, and prints how
-//! many states it has. Every rule is a field of [`rules::Rules`]. With all of them on no reachable state breaks a property;
-//! with one off, the explorer finds the shortest run that does, of a length that the test states.
+//! This is an independent, abstract restatement of `docs/internals/protocol.md`. Of the crate it uses the quorum
+//! arithmetic and nothing else: not the replica, not its messages. Each model is a few pages, is explored breadth first
+//! to its end, and prints how many states it has. Every rule is a field of [`rules::Rules`]. With all of them on no
+//! reachable state breaks a property; with one off, the explorer finds the shortest run that does, of a length that the
+//! test states.
 //!
 //! Run `cargo test --release -p mod-smart --test model -- --nocapture` to read states, depths and traces.
 //!

@@ -1,9 +1,10 @@
 //! A second specification of the synchronization phase, with a checker of its own.
 //!
-//! [`synchronization`] is written from the text of `PROTOCOL.md` and the thesis and uses nothing of this crate, nor of the model
-//! beside it: read it and the text side by side. `stateright` explores all states within the bounds. With all rules no group
-//! breaks a promise; without some of them the tests name the length of the shortest story that breaks one. This is the one
-//! of a group of four in which 3 lies, two instances are open at once, and a last delivery is proven alone:
+//! [`synchronization`] is written from the text of `docs/internals/leader-change.md` and the thesis and uses nothing of
+//! this crate, nor of the model beside it: read it and the text side by side. `stateright` explores all states within
+//! the bounds. With all rules no group breaks a promise; without some of them the tests name the length of the shortest
+//! story that breaks one. This is the one of a group of four in which 3 lies, two instances are open at once, and a
+//! last delivery is proven alone:
 //!
 //! ```text
 //! i1: a quorum writes the batch of r0, accepted by []        only the liar has seen the certificate

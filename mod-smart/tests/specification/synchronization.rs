@@ -1,4 +1,5 @@
-//! The synchronization phase as `PROTOCOL.md` states it, with as much of the normal phase as it needs.
+//! The synchronization phase as `docs/internals/leader-change.md` states it, with as much of the normal phase as it
+//! needs.
 //!
 //! *What is said exists.* No message is on its way: whoever could hear something may act on it at once, late or never. The liar
 //! signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.
@@ -100,7 +101,7 @@ struct Replica {
     certificates: [Option<usize>; INSTANCES_MAX + 1],
 }
 
-/// What can happen, with the names that `PROTOCOL.md` has for it.
+/// What can happen, with the names that `docs/internals/leader-change.md` has for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// STOP, STOPDATA: the next regency begins.

@@ -5,7 +5,7 @@
 //!
 //! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
 //! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
-//! (PROTOCOL.md#normal-phase).
+//! (docs/internals/membership.md#succession).
 
 mod spool;
 

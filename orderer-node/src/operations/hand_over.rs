@@ -1,7 +1,7 @@
 //! The operator's command to hand the leadership to another node.
 //!
 //! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
-//! (PROTOCOL.md#quorums).
+//! (docs/internals/leader-change.md#hand-over).
 //!
 //! `POST /hand-over/ID` names a consenter. It answers 200 when every running group with that member was asked, and 409
 //! with the reason when one was not: only the node that leads can ask.

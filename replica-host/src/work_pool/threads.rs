@@ -2,7 +2,7 @@
 //! must not spend.
 //!
 //! A thread without work sleeps at once and wakes no other. General pools spin for work before they sleep; with jobs of
-//! fifty microseconds that came one at a time, that was a tenth of a node's processor time (DECISIONS.md).
+//! fifty microseconds that came one at a time, that was a tenth of a node's processor time.
 //!
 //! The queue is as long as its users let it become: each of them counts jobs or bytes before it hands a job over.
 

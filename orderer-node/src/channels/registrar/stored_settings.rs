@@ -1,7 +1,7 @@
 //! Stores the settings that each group was founded with, in a small file in its folder.
 //!
 //! Other settings make another group, which knows nothing of what the previous one ordered
-//! (PROTOCOL.md#settings-that-members-share). A node whose settings were changed would wait
+//! (docs/internals/weights.md#shared-settings). A node whose settings were changed would wait
 //! there for members that never come, so it reports the difference instead.
 
 use std::io::ErrorKind;

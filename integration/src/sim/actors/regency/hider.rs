@@ -4,7 +4,7 @@
 //!
 //! *Known from* the selection rules that it breaks: an else-branch that adopts an unproven last decision, replicas
 //! counted where weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. These are holes
-//! 1, 2 and 11 of the list that `PROTOCOL.md` answers.
+//! 1, 2 and 11 of `docs/internals/testing.md#known-holes`.
 //!
 //! *Defence.* A decision implies that a quorum held the certificate durably, and any `n - f` STOPDATA include a correct
 //! replica of that quorum. So every valid SYNC binds the decided batch, whichever replica chose its parts.
