@@ -3,7 +3,7 @@
 //! With a complete journal, the replica resends its messages and continues. With a damaged or lost journal it may have
 //! signed votes that it no longer knows. The damaged journal is then moved aside unused, and the replica starts silent
 //! (non-voting) from its newest durable checkpoint until the others have repaired it
-//! (PROTOCOL.md#durability-checkpoints-state-transfer). An empty disk cannot be told from a lost one, so a new replica
+//! (docs/internals/recovery.md#a-lost-disk). An empty disk cannot be told from a lost one, so a new replica
 //! starts in the same way; if a whole quorum is new, its members learn that from each other.
 
 use std::path::{Path, PathBuf};
