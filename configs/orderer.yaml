@@ -67,7 +67,7 @@ General:
   LocalMSPID: SampleOrg
 
   BCCSP:
-    # Keys are in files (SW). PKCS11 is refused.
+    # SW: the signing key is in a file. PKCS11: it is in a token.
     Default: SW
     SW:
       Hash: SHA2
@@ -75,6 +75,16 @@ General:
       FileKeyStore:
         # Another folder for the private key than keystore/ of the local MSP.
         KeyStore:
+    # The vendor's library, the token's label and the user's PIN. The key is found by its SKI, or by the CKA_ID that AltID or an
+    # entry of KeyIDs ({SKI: hex, ID: text}) gives.
+    PKCS11:
+      Library:
+      Label:
+      Pin:
+      Hash: SHA2
+      Security: 256
+      AltID:
+      KeyIDs: []
 
   Authentication:
     # How far the time in a request for blocks may be from this machine's.
@@ -153,6 +163,9 @@ BFT:
 
   # Time every stage entry instead of one in 16. This costs more processor time.
   StageTimesExact: false
+
+  # The most client connections that are open at a time.
+  ConnectionsMax: 8192
 
   # Genesis blocks of channels to join at start, besides those joined with osnadmin.
   Channels: []

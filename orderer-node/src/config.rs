@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use blockcutter::Verification;
+use frontend_shim::identity::token::TokenSettings;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
@@ -49,6 +50,8 @@ pub struct Resolved {
     pub mesh_client_identity: Option<CertificateFiles>,
     /// The local MSP folder and its MSP ID.
     pub msp: LocalMspFiles,
+    /// The PKCS#11 token that holds the signing key. With one, `msp.keystore` is not used.
+    pub token: Option<TokenSettings>,
     /// Ledgers, checkpoints and, without `journal_dir`, journals live below this folder.
     pub data_dir: PathBuf,
     /// Where journals live instead; a faster disk, for example.
@@ -87,6 +90,8 @@ pub struct Resolved {
     pub authentication: Authentication,
     /// Bounds of the gRPC listener.
     pub grpc: GrpcLimits,
+    /// The most client connections that are open at a time.
+    pub connections_max: usize,
     /// Bounds on how fast clients may send.
     pub throttling: Throttling,
     /// How long before a certificate of this node expires the warning begins.

@@ -5,6 +5,7 @@
 
 mod error;
 mod file;
+pub mod sections;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -44,6 +45,8 @@ pub struct Settings {
     pub ordering: GroupSettings,
     /// Where clients connect.
     pub listeners: Vec<ListenerSettings>,
+    /// The most client connections that are open at a time.
+    pub connections_max: usize,
     /// The channels, by name.
     pub channels: BTreeMap<ChannelId, ChannelSettings>,
     /// The addresses to dial instead of those in the channels' configurations.

@@ -10,6 +10,7 @@
 //!   written.
 //! * Known keys that mean nothing here are listed in one line for each reason.
 
+mod bccsp;
 mod cluster;
 mod collect;
 mod environment;

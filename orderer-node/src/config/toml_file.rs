@@ -3,10 +3,12 @@
 mod http;
 mod ordering;
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
+use frontend_shim::process::config::sections::{WrittenMsp, WrittenNode, connections_max};
 use replica_host::journal::Durability;
 use serde::Deserialize;
 
@@ -106,6 +108,7 @@ struct Written {
     stage_times: bool,
     #[serde(default)]
     stage_times_exact: bool,
+    connections_max: Option<NonZeroU32>,
     #[serde(default = "default_log")]
     log: String,
     msp: WrittenMsp,
@@ -121,13 +124,6 @@ struct Written {
     metrics: WrittenMetrics,
     #[serde(default)]
     node: Vec<WrittenNode>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenNode {
-    name: String,
-    address: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -152,13 +148,6 @@ enum WrittenVerification {
     #[default]
     Full,
     Frontends,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenMsp {
-    dir: PathBuf,
-    id: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -210,6 +199,7 @@ impl Written {
             status: self.sockets.status.map(|socket| place.file(socket)),
         };
         place.consistent(check_sockets(&sockets, self.embedded_frontend))?;
+        let token = self.msp.token(path.parent().unwrap_or(Path::new("")));
         let msp_dir = place.file(self.msp.dir);
         Ok(Resolved {
             listen_address,
@@ -218,6 +208,7 @@ impl Written {
             mesh_client_identity: mesh_identity.clone(),
             mesh_identity,
             msp: LocalMspFiles { keystore: msp_dir.join("keystore"), dir: msp_dir, id: self.msp.id },
+            token,
             data_dir: place.file(self.data_dir),
             journal_dir: None,
             durability: match self.durability {
@@ -237,6 +228,7 @@ impl Written {
             embedded_frontend: self.embedded_frontend,
             stage_times: self.stage_times,
             stage_times_exact: self.stage_times_exact,
+            connections_max: connections_max(self.connections_max),
             admin: self.admin.map(|admin| admin.resolve(&place, "admin")).transpose()?,
             operations: self.operations.map(|operations| operations.resolve(&place, "operations")).transpose()?,
             metrics: match self.metrics {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use replica_host::settings::{GroupSettings, SettingsFlaw, WrittenSettings};
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use serde::Deserialize;
 
+use super::sections::{WrittenMsp, WrittenNode, connections_max};
 use super::{ChannelSettings, ListenerSettings, Settings, SettingsError};
 use crate::admission::authentication::Authentication;
 use crate::identity::local_msp::LocalMsp;
@@ -28,6 +30,7 @@ pub(super) struct Written {
     stage_times: bool,
     #[serde(default)]
     stage_times_exact: bool,
+    connections_max: Option<NonZeroU32>,
     identity: WrittenIdentity,
     msp: Option<WrittenMsp>,
     #[serde(default)]
@@ -47,13 +50,6 @@ pub(super) struct Written {
 struct WrittenIdentity {
     certificate: PathBuf,
     private_key: PathBuf,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenMsp {
-    dir: PathBuf,
-    id: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -97,13 +93,6 @@ struct WrittenChannel {
     genesis: PathBuf,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenNode {
-    name: String,
-    address: String,
-}
-
 impl Written {
     pub(super) fn resolve(self, path: &Path) -> Result<Settings, SettingsError> {
         let base = path.parent().unwrap_or(Path::new(""));
@@ -129,6 +118,7 @@ impl Written {
             status_socket: self.status_socket.map(|path| base.join(path)),
             stage_times: self.stage_times,
             stage_times_exact: self.stage_times_exact,
+            connections_max: connections_max(self.connections_max),
             identity: TlsIdentity::load(&base.join(self.identity.certificate), &base.join(self.identity.private_key))?,
             msp,
             authentication: self.authentication.resolve(),

@@ -67,6 +67,7 @@ impl Collection {
             Content::Nothing => return Ok(()),
             Content::Text(text) if text.is_empty() => return Ok(()),
             Content::Text(text) => Written::Text(text),
+            Content::List(items) if key == keys::KEY_IDS => Written::Records(items.into_iter().map(record).collect()),
             Content::List(items) => {
                 let mut texts = Vec::new();
                 for item in items {
@@ -131,6 +132,16 @@ impl Collection {
     fn form(&self, line: usize, why: &str) -> OrdererYamlError {
         OrdererYamlError::Form { path: self.settings.path.clone(), line, why: why.to_owned() }
     }
+}
+
+/// The keys of a section that have a text; none if it is no section.
+fn record(node: Node) -> BTreeMap<String, String> {
+    let Content::Section(entries) = node.content else { return BTreeMap::new() };
+    let field = |entry: Entry| match entry.value.content {
+        Content::Text(text) => Some((entry.key.to_ascii_lowercase(), text)),
+        _ => None,
+    };
+    entries.into_iter().filter_map(field).collect()
 }
 
 fn has_a_value(node: &Node) -> bool {

@@ -36,7 +36,7 @@ impl Reason {
             Self::Raft => "not needed: they belong to Raft",
             Self::Go => "not served: they switch on tools of Fabric's Go programs",
             Self::Old => "left over from older versions of Fabric",
-            Self::Hardware => "not needed: the keys of this node are in files",
+            Self::Hardware => "not needed: this node creates no keys in a token, and verifies in software",
             Self::Lenient => "not needed: clients may ping as often as they like",
         }
     }
@@ -108,6 +108,9 @@ pub(super) fn is_read(key: &str) -> bool {
 /// What the name of a variable for this node begins with.
 pub(super) const PREFIX: &str = "ORDERER_";
 
+/// The one key whose value is a list of sections.
+pub(super) const KEY_IDS: &str = "General.BCCSP.PKCS11.KeyIDs";
+
 pub(super) fn join(section: &str, name: &str) -> String {
     if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") }
 }
@@ -159,7 +162,16 @@ const KEYS: &[(&str, Use)] = &[
     ("General.BCCSP.SW.Hash", Read),
     ("General.BCCSP.SW.Security", Read),
     ("General.BCCSP.SW.FileKeyStore.KeyStore", Read),
-    ("General.BCCSP.PKCS11", Ignored(Hardware)),
+    ("General.BCCSP.PKCS11.Library", Read),
+    ("General.BCCSP.PKCS11.Label", Read),
+    ("General.BCCSP.PKCS11.Pin", Read),
+    ("General.BCCSP.PKCS11.Hash", Read),
+    ("General.BCCSP.PKCS11.Security", Read),
+    ("General.BCCSP.PKCS11.AltID", Read),
+    (KEY_IDS, Read),
+    ("General.BCCSP.PKCS11.SoftwareVerify", Ignored(Hardware)),
+    ("General.BCCSP.PKCS11.Immutable", Ignored(Hardware)),
+    ("General.BCCSP.PKCS11.FileKeyStore", Ignored(Hardware)),
     ("General.Authentication.TimeWindow", Read),
     ("General.Authentication.NoExpirationChecks", Read),
     ("General.Cluster.ListenAddress", Read),
@@ -218,6 +230,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.EmbeddedFrontend", Read),
     ("BFT.StageTimes", Read),
     ("BFT.StageTimesExact", Read),
+    ("BFT.ConnectionsMax", Read),
     ("BFT.Channels", Read),
     ("BFT.Ordering.RequestTimeout", Read),
     ("BFT.Ordering.RequestTimeoutMax", Read),

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
+use frontend_shim::process::config::sections::connections_max;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
 use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
 
+use super::bccsp;
 use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
@@ -45,6 +47,7 @@ pub(super) fn resolve(
         mesh_identity: Some(server),
         mesh_client_identity: Some(client),
         msp: msp(settings)?,
+        token: bccsp::token(settings, notices)?,
         journal_dir: journal_dir(settings, &data_dir, notices)?,
         data_dir,
         durability: settings
@@ -68,6 +71,7 @@ pub(super) fn resolve(
         participation: participation(settings, notices)?,
         authentication: authentication(settings)?,
         grpc: grpc(settings)?,
+        connections_max: connections_max(settings.number("BFT.ConnectionsMax")?),
         throttling: throttling(settings)?,
         certificate_expiry_warning: settings
             .duration("General.Cluster.CertExpirationWarningThreshold", CERTIFICATE_EXPIRY_WARNING)?,
@@ -93,32 +97,10 @@ fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
 }
 
 fn msp(settings: &Settings) -> Resolving<LocalMspFiles> {
-    refuse_other_cryptography(settings)?;
     let dir = settings.file("General.LocalMSPDir")?.unwrap_or_else(|| settings.beside("msp"));
     let keystore = settings.file("General.BCCSP.SW.FileKeyStore.KeyStore")?.unwrap_or_else(|| dir.join("keystore"));
     let id = settings.text("General.LocalMSPID")?.unwrap_or("SampleOrg").to_owned();
     Ok(LocalMspFiles { dir, keystore, id })
-}
-
-/// Keys in files, ECDSA over P-256 and SHA-256: the rest of Fabric's choices cannot be honoured, so they are not
-/// accepted.
-fn refuse_other_cryptography(settings: &Settings) -> Resolving<()> {
-    let key = "General.BCCSP.Default";
-    match settings.text(key)? {
-        Some(provider) if provider.eq_ignore_ascii_case("PKCS11") => Err(settings.wrong(
-            key,
-            "= PKCS11 is not supported: this node signs with a key in a file; set SW, and put the key into the keystore \
-             folder of the local MSP",
-        )),
-        Some(provider) if !provider.eq_ignore_ascii_case("SW") => {
-            Err(settings.wrong(key, format!("= {provider:?} is not a provider of cryptography; SW is")))
-        }
-        _ => {
-            settings.choice("General.BCCSP.SW.Hash", &[("SHA2", ())])?;
-            settings.choice("General.BCCSP.SW.Security", &[("256", ())])?;
-            Ok(())
-        }
-    }
 }
 
 /// Where journals live: where Fabric's write-ahead log does. The value of Fabric's sample file says nothing when the

@@ -20,6 +20,8 @@ pub(super) struct Setting {
 pub(super) enum Written {
     Text(String),
     List(Vec<String>),
+    /// A list of sections, with their keys in lower case.
+    Records(Vec<BTreeMap<String, String>>),
 }
 
 /// All settings by key. What is not set, or set to nothing, is not there.
@@ -56,7 +58,7 @@ impl Settings {
         match self.setting(key).map(|setting| &setting.written) {
             None => Ok(None),
             Some(Written::Text(text)) => Ok(Some(text)),
-            Some(Written::List(_)) => Err(self.wrong(key, "is a list, one value is expected")),
+            Some(Written::List(_) | Written::Records(_)) => Err(self.wrong(key, "is a list, one value is expected")),
         }
     }
 
@@ -125,9 +127,18 @@ impl Settings {
         self.items(key).iter().map(|item| item.trim().parse().map_err(|_| wrong(item))).collect()
     }
 
+    /// The entries of a list of sections; `None` if something else was written.
+    pub(super) fn records(&self, key: &str) -> Option<&[BTreeMap<String, String>]> {
+        match self.setting(key).map(|setting| &setting.written) {
+            None => Some(&[]),
+            Some(Written::Records(records)) => Some(records),
+            Some(Written::Text(_) | Written::List(_)) => None,
+        }
+    }
+
     fn items(&self, key: &str) -> Vec<String> {
         match self.setting(key).map(|setting| &setting.written) {
-            None => Vec::new(),
+            None | Some(Written::Records(_)) => Vec::new(),
             Some(Written::Text(text)) => value::list(text),
             Some(Written::List(items)) => items.clone(),
         }

@@ -30,8 +30,8 @@ fn impossible_values_are_refused_with_their_line_or_variable() {
             "Operations.ListenAddress = \"localhost\" is not a host with a port, as in 0.0.0.0:7050 or \
              orderer.example.com:9443",
         ),
-        ("GENERAL_BCCSP_SW_SECURITY", "384", "General.BCCSP.SW.Security = \"384\" is not 256"),
-        ("GENERAL_BCCSP_DEFAULT", "HSM", "General.BCCSP.Default = \"HSM\" is not a provider of cryptography; SW is"),
+        ("GENERAL_BCCSP_SW_SECURITY", "512", "General.BCCSP.SW.Security must be 256 or 384"),
+        ("GENERAL_BCCSP_DEFAULT", "HSM", "General.BCCSP.Default = \"HSM\" is not SW or PKCS11"),
         ("BFT_DURABILITY", "some", "BFT.Durability = \"some\" is not full or none"),
         ("BFT_ORDERING_REQUESTTIMEOUT", "1ns", "BFT.Ordering.RequestTimeout must be at least a millisecond"),
         ("BFT_ORDERING_BATCHREQUESTSMAX", "4097", "BFT.Ordering.BatchRequestsMax must be from 1 to 4096"),
@@ -142,12 +142,6 @@ fn a_system_channel_is_refused_with_what_to_do() {
     }
     let both = [("ORDERER_GENERAL_BOOTSTRAPMETHOD", "none"), ("ORDERER_GENERAL_GENESISMETHOD", "file")];
     parse_with(MINIMAL, &both).unwrap();
-}
-
-#[test]
-fn keys_in_hardware_are_refused_with_what_to_do() {
-    let error = refusal(MINIMAL, &[("ORDERER_GENERAL_BCCSP_DEFAULT", "PKCS11")]);
-    assert!(error.contains("PKCS11 is not supported") && error.contains("set SW"), "{error}");
 }
 
 #[test]

@@ -1,0 +1,78 @@
+//! The sections that `node.toml` and `frontend.toml` have in common.
+
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+
+use crate::identity::token::{KeyId, Pin, TokenSettings};
+use crate::limits::CONNECTIONS_MAX;
+
+/// `[msp]` as it was written.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WrittenMsp {
+    /// The local MSP folder.
+    pub dir: PathBuf,
+    /// The MSP ID.
+    pub id: String,
+    pkcs11: Option<WrittenToken>,
+}
+
+impl WrittenMsp {
+    /// The token that holds the signing key, if the file in the folder `base` names one.
+    #[must_use]
+    pub fn token(&self, base: &Path) -> Option<TokenSettings> {
+        let written = self.pkcs11.as_ref()?;
+        // The system's loader searches for a bare name.
+        let is_bare = written.library.parent() == Some(Path::new(""));
+        Some(TokenSettings {
+            library: if is_bare { written.library.clone() } else { base.join(&written.library) },
+            label: written.label.clone(),
+            pin: written.pin.clone(),
+            alt_id: written.alt_id.clone(),
+            key_ids: written.key_ids.iter().map(|key| KeyId { ski: key.ski.clone(), id: key.id.clone() }).collect(),
+        })
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenToken {
+    library: PathBuf,
+    label: String,
+    #[serde(deserialize_with = "pin")]
+    pin: Pin,
+    alt_id: Option<String>,
+    #[serde(default)]
+    key_ids: Vec<WrittenKeyId>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenKeyId {
+    ski: String,
+    id: String,
+}
+
+/// The usual error for a wrong type would quote the PIN.
+fn pin<'de, D: Deserializer<'de>>(written: D) -> Result<Pin, D::Error> {
+    String::deserialize(written).map(Pin::new).map_err(|_| D::Error::custom("the PIN must stand in quotes"))
+}
+
+/// `[[node]]` as it was written.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WrittenNode {
+    /// The `host:port` in the channels' configurations.
+    pub name: String,
+    /// The address to dial instead.
+    pub address: String,
+}
+
+/// The bound on client connections: the one that was written, or the default.
+#[must_use]
+pub fn connections_max(written: Option<NonZeroU32>) -> usize {
+    written.map_or(CONNECTIONS_MAX, |connections| connections.get() as usize)
+}
