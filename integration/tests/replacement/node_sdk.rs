@@ -98,7 +98,7 @@ fn program() -> Option<PathBuf> {
     let has_node = Command::new("node").arg("--version").output().is_ok_and(|output| output.status.success());
     let is_installed = folder.join("node_modules/fabric-common").exists();
     if !has_node || !is_installed {
-        say_skipped("Fabric's Node SDK: there is no Node, or `npm ci` has not been run (README.md)");
+        say_skipped("Fabric's Node SDK: there is no Node, or `npm ci` has not been run (CONTRIBUTING.md)");
         return None;
     }
     Some(folder.join("client.js"))
