@@ -3,7 +3,7 @@
 //! Libraries for PEM want each boundary on a line of its own, and do not say whether Fabric would find a block.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 /// What stands between two boundaries.
 pub(crate) struct Block<'a> {
@@ -48,7 +48,7 @@ pub(crate) fn blocks(text: &str) -> Vec<Block<'_>> {
 /// Base64 with any white space in it, and with the line ends of a JSON string.
 pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let text = text.replace("\\r", "").replace("\\n", "").replace(char::is_whitespace, "");
-    STANDARD_PAD_INDIFFERENT.decode(text).ok()
+    STANDARD_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
 /// One block in lines of 64 characters, as Fabric's tools write it.
