@@ -9,6 +9,8 @@
 mod contradiction;
 mod group_life;
 mod listen_address;
+#[cfg(test)]
+mod manual;
 pub mod orderer_yaml;
 mod services;
 mod toml_file;

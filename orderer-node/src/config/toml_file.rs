@@ -2,6 +2,8 @@
 
 mod http;
 mod ordering;
+#[cfg(test)]
+mod tests;
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

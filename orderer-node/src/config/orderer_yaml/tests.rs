@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod deployers;
+mod manual;
 mod refusals;
 
 use std::path::Path;

@@ -1,0 +1,42 @@
+//! The manual lists exactly the keys that the readers of `node.toml` and `frontend.toml` know.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
+
+use frontend_shim::process::config::Settings;
+
+use super::Written;
+use crate::config::manual::{assert_same_keys, documented_keys};
+
+#[test]
+fn the_manual_lists_every_key_of_a_node() {
+    let refusal = |text: &str| toml::from_str::<Written>(text).unwrap_err().to_string();
+    assert_same_keys(&keys_in("", "", &refusal).unwrap(), &documented_keys("## All settings", 1));
+}
+
+#[test]
+fn the_manual_lists_every_key_of_a_frontend() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("frontend.toml");
+    let refusal = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        Settings::load(&file).map(drop).unwrap_err().to_string()
+    };
+    assert_same_keys(&keys_in("", "", &refusal).unwrap(), &documented_keys("## All settings", 2));
+}
+
+/// All keys in the section that `headers` open, or `None` if they open no section. `prefix` is its dotted name.
+///
+/// A reader that refuses an unknown key lists the keys that it expects, so no second list has to be kept.
+fn keys_in(headers: &str, prefix: &str, refusal: &dyn Fn(&str) -> String) -> Option<BTreeSet<String>> {
+    let message = refusal(&format!("{headers}no_such_key = 0\n"));
+    let (_, expected) = message.split_once("unknown field `no_such_key`")?;
+    let mut keys = BTreeSet::new();
+    for name in expected.split('`').skip(1).step_by(2) {
+        let key = format!("{prefix}{name}");
+        let forms = [format!("{headers}[{key}]\n"), format!("{headers}[[{key}]]\n")];
+        let inner = forms.iter().find_map(|headers| keys_in(headers, &format!("{key}."), refusal));
+        keys.extend(inner.unwrap_or_else(|| BTreeSet::from([key])));
+    }
+    Some(keys)
+}
