@@ -9,7 +9,6 @@ mod cryptogen;
 mod gateway;
 mod messages;
 mod peer;
-mod peer_files;
 mod raft_genesis;
 mod translator;
 

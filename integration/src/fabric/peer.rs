@@ -1,4 +1,8 @@
-//! One peer of Org1 on loopback, and the commands of its administrator.
+//! One peer of Org1 on loopback.
+
+mod builder;
+mod commands;
+mod core_yaml;
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -9,11 +13,10 @@ use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
 use nix::sys::signal::Signal;
 use orderer_node::client::Endpoint;
-use serde_json::json;
 
-use super::peer_files::{configuration, write_builder};
-use super::{Chaincode, FabricNetwork, Gateway, output_of, run};
-use crate::crypto_folder::Person;
+use self::builder::write_builder;
+use self::core_yaml::configuration;
+use super::{Chaincode, FabricNetwork, Gateway};
 use crate::process::{Process, read_log};
 use crate::site::{PATIENCE, wait_until};
 
@@ -64,95 +67,6 @@ impl Peer {
         command.args(["node", "start"]).env("FABRIC_CFG_PATH", &self.folder).env("FABRIC_LOGGING_FORMAT", LOG_FORMAT);
         self.process = Some(Process::start("peer", &mut command, &self.log_file())?);
         Ok(())
-    }
-
-    /// From now on the commands go to this node, by its place in the network; before, to the first one.
-    pub const fn turn_to(&mut self, node: usize) {
-        self.node = node;
-    }
-
-    /// Has it join the channel whose block 0 a node gives; waits until it can.
-    ///
-    /// # Errors
-    /// It cannot for too long.
-    pub async fn join(&self, channel: &str) -> anyhow::Result<()> {
-        self.fetch("oldest", channel)?;
-        let block = self.block_file("oldest");
-        let person = self.network.crypto.peer_administrator();
-        wait_until("the peer joins the channel", async || {
-            Ok(run(self.command(&person, &["channel", "join", "-b"]).arg(&block)).is_ok())
-        })
-        .await
-    }
-
-    /// `peer channel fetch POSITION` from a node, as its own administrator; the block's bytes.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn fetch(&self, position: &str, channel: &str) -> anyhow::Result<Vec<u8>> {
-        self.fetch_as(&self.network.crypto.peer_administrator(), position, channel)
-    }
-
-    /// The same as somebody.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn fetch_as(&self, person: &Person, position: &str, channel: &str) -> anyhow::Result<Vec<u8>> {
-        let file = self.block_file(position);
-        let mut command = self.command(person, &["channel", "fetch", position]);
-        run(self.towards_node(command.arg(&file).args(["-c", channel])))?;
-        fs::read(&file).with_context(|| format!("cannot read {}", file.display()))
-    }
-
-    /// `peer channel signconfigtx` as this administrator.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn sign_update(&self, person: &Person, update: &Path) -> anyhow::Result<()> {
-        run(self.command(person, &["channel", "signconfigtx", "-f"]).arg(update))
-    }
-
-    /// `peer channel update` towards a node as this administrator, who signs too.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn update(&self, person: &Person, channel: &str, update: &Path) -> anyhow::Result<()> {
-        let mut command = self.command(person, &["channel", "update", "-c", channel, "-f"]);
-        run(self.towards_node(command.arg(update)))
-    }
-
-    /// Installs a chaincode, and has this organisation, the only one of the channel, approve and commit its definition.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn deploy(&self, channel: &str, chaincode: &Chaincode) -> anyhow::Result<()> {
-        let administrator = self.network.crypto.peer_administrator();
-        run(self.command(&administrator, &["lifecycle", "chaincode", "install"]).arg(chaincode.package()))?;
-        let definition = ["-C", channel, "--name", Chaincode::NAME, "--version", "1", "--sequence", "1"];
-        let approve = ["lifecycle", "chaincode", "approveformyorg", "--package-id", chaincode.id()];
-        run(self.towards_node(self.command(&administrator, &approve).args(definition)))?;
-        run(self.towards_node(self.command(&administrator, &["lifecycle", "chaincode", "commit"]).args(definition)))
-    }
-
-    /// `peer chaincode invoke` towards a node as a user, who waits until this peer has committed the transaction as valid.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn invoke(&self, channel: &str, arguments: &[&str]) -> anyhow::Result<()> {
-        let call = json!({ "Args": arguments }).to_string();
-        let invoke = ["chaincode", "invoke", "--waitForEvent", "-C", channel, "-n", Chaincode::NAME, "-c", &call];
-        run(self.towards_node(&mut self.command(&self.network.crypto.user(), &invoke)))
-    }
-
-    /// `peer chaincode query` as a user; what the chaincode says.
-    ///
-    /// # Errors
-    /// What the program says.
-    pub fn query(&self, channel: &str, arguments: &[&str]) -> anyhow::Result<String> {
-        let call = json!({ "Args": arguments }).to_string();
-        let query = ["chaincode", "query", "-C", channel, "-n", Chaincode::NAME, "-c", &call];
-        let said = output_of(&mut self.command(&self.network.crypto.user(), &query))?;
-        Ok(String::from_utf8(said)?.trim_end().to_owned())
     }
 
     /// Its gateway, for the chaincode of [`Peer::deploy`], as a user.
@@ -207,27 +121,8 @@ impl Peer {
         read_log(&self.log_file())
     }
 
-    /// The file that `peer channel fetch POSITION` writes.
-    #[must_use]
-    pub fn block_file(&self, position: &str) -> PathBuf {
-        self.folder.join(format!("{position}.block"))
-    }
-
     fn log_file(&self) -> PathBuf {
         self.folder.join("log")
-    }
-
-    fn command(&self, (folder, msp_id): &Person, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.program);
-        command.args(arguments).env("FABRIC_CFG_PATH", &self.folder);
-        command.env("CORE_PEER_MSPCONFIGPATH", folder).env("CORE_PEER_LOCALMSPID", msp_id);
-        command
-    }
-
-    fn towards_node<'a>(&self, command: &'a mut Command) -> &'a mut Command {
-        command
-            .args(["-o", &self.network.orderers[self.node], "--tls", "--cafile"])
-            .arg(self.network.crypto.tls_authority())
     }
 }
 

@@ -1,5 +1,5 @@
-//! The ordering service at four frontends (thesis, section 6.2.8, figures 6.14 and 6.15), and what a window of open instances
-//! changes.
+//! The thesis's experiment with the ordering service at four frontends (section 6.2.8).
+//! Each run of its figures 6.14 and 6.15 is repeated with a window of open instances.
 
 use std::time::Duration;
 

@@ -1,30 +1,9 @@
-//! The files that a peer needs: its `core.yaml`, and a builder for chaincodes that run as services.
+//! A peer's `core.yaml`.
 
-use std::fs;
-use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use crate::crypto_folder::PEER_DOMAIN;
 use crate::material::PEER_MSP_ID;
-
-/// Writes the programs of an external builder, as `bin` below this folder. There is nothing to build: where the
-/// chaincode listens is handed on from the package to the peer.
-pub(super) fn write_builder(folder: &Path) -> io::Result<()> {
-    let folder = folder.join("bin");
-    fs::create_dir_all(&folder)?;
-    let programs = [
-        ("detect", "grep -q '\"ccaas\"' \"$2/metadata.json\""),
-        ("build", "cp \"$1/connection.json\" \"$3/\""),
-        ("release", "mkdir -p \"$2/chaincode/server\" && cp \"$1/connection.json\" \"$2/chaincode/server/\""),
-    ];
-    for (name, commands) in programs {
-        let path = folder.join(name);
-        fs::write(&path, format!("#!/bin/sh\n{commands}\n"))?;
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
-    }
-    Ok(())
-}
 
 /// What a peer must be told. It finds its orderers in the channel, and asks all of them: policy `cluster`. It leaves
 /// one that keeps blocks from it which others have, after three seconds; in v2.5, that answers to nothing any more.
