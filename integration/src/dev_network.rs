@@ -1,34 +1,30 @@
 //! A test network that `orderer-node dev` runs.
 
-pub(crate) mod launch;
+pub(crate) mod run;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::slice;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use nix::sys::signal::Signal;
 use orderer_node::dev::NetworkFile;
-use tempfile::TempDir;
 use tokio::sync::OwnedMutexGuard;
 
+use self::run::DevRun;
 use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
-use crate::network::{alone, temporary_folder};
-use crate::process::{Process, tail, wait_until_ready};
-use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
+use crate::network::{alone, keep_for_inspection, temporary_folder};
+use crate::process::read_log;
+use crate::site::{NodeAccess, NodeId, Site};
 
 /// A running `dev` network. It dereferences to its [`Site`].
 #[derive(Debug)]
 pub struct DevNetwork {
     site: Site,
-    file: NetworkFile,
-    process: Option<Process>,
-    folder: TempDir,
+    run: DevRun,
     _alone: OwnedMutexGuard<()>,
 }
 
@@ -41,44 +37,42 @@ impl Deref for DevNetwork {
 }
 
 impl DevNetwork {
-    /// Runs `orderer-node dev` with these arguments and a folder of its own, until every node takes envelopes.
+    /// Runs `orderer-node dev` with these arguments and a folder of its own, until every process takes envelopes.
     ///
     /// # Errors
     /// It ends, or takes too long.
     pub async fn start(arguments: &[&str]) -> anyhow::Result<Self> {
-        let alone = alone().await;
         let program = tokio::task::spawn_blocking(orderer_node).await??;
-        let folder = temporary_folder()?;
-        let mut process = launch::start(&program, folder.path(), arguments)?;
-        let file = launch::wait_for_file(&mut process, folder.path(), Instant::now() + PATIENCE).await?;
-        let file =
-            file.with_context(|| format!("no {}\n{}", launch::network_file(folder.path()).display(), process.log()))?;
-        let site = site(&file)?;
-        let deadline = Instant::now() + PATIENCE;
-        for id in site.ids() {
-            let is_open = wait_until_ready(slice::from_mut(&mut process), deadline, || site.is_open(id)).await?;
-            ensure!(is_open, "node {id} does not open the channel\n{}", process.log());
-        }
-        Ok(Self { site, file, process: Some(process), folder, _alone: alone })
+        Self::start_by(Command::new(program), arguments).await
+    }
+
+    /// The same with another program that has the command `dev`.
+    ///
+    /// # Errors
+    /// As [`DevNetwork::start`].
+    pub async fn start_by(program: Command, arguments: &[&str]) -> anyhow::Result<Self> {
+        let alone = alone().await;
+        let run = DevRun::start(program, temporary_folder()?, arguments).await?;
+        Ok(Self { site: site(&run.file)?, run, _alone: alone })
     }
 
     /// The content of its `network.json`.
     #[must_use]
     pub const fn file(&self) -> &NetworkFile {
-        &self.file
+        &self.run.file
     }
 
     /// The temporary folder; the network's own is `data` in it.
     #[must_use]
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        self.run.folder.path()
     }
 
     /// What Fabric's programs are told of it.
     #[must_use]
     pub fn for_fabric(&self) -> FabricNetwork {
-        let orderers = self.file.nodes.iter().map(|node| node.address.clone()).collect();
-        FabricNetwork { crypto: CryptoFolder::at(&self.file.crypto), orderers, folder: self.folder().to_owned() }
+        let orderers = self.file().nodes.iter().map(|node| node.address.clone()).collect();
+        FabricNetwork { crypto: CryptoFolder::at(&self.file().crypto), orderers, folder: self.folder().to_owned() }
     }
 
     /// Asks it to stop, as Ctrl-C does, and returns its log.
@@ -86,11 +80,8 @@ impl DevNetwork {
     /// # Errors
     /// It does not stop, or says that something was wrong.
     pub async fn stop(mut self) -> anyhow::Result<String> {
-        let process = self.process.take().context("it runs")?;
-        let log = self.folder.path().join("dev.log");
-        let stopping = move || process.stop(Signal::SIGINT, Duration::from_secs(20));
-        let status = tokio::task::spawn_blocking(stopping).await??;
-        let said = crate::process::read_log(&log);
+        let (status, said) = tokio::task::spawn_blocking(move || (self.run.interrupt(), self.run.log())).await?;
+        let status = status?;
         ensure!(status.success(), "orderer-node dev: {status}\n{said}");
         Ok(said)
     }
@@ -98,23 +89,12 @@ impl DevNetwork {
 
 impl Drop for DevNetwork {
     fn drop(&mut self) {
-        // SIGTERM, because a killed `dev` could not stop its nodes.
-        if let Some(process) = self.process.take() {
-            let said = process.log();
-            let ended = process.stop(Signal::SIGTERM, Duration::from_secs(20));
-            if std::thread::panicking() || ended.is_err() {
-                eprintln!("--- the end of what orderer-node dev said ({ended:?}):\n{}", tail(&said, 20));
-            }
+        self.run.stop();
+        if std::thread::panicking() {
+            let mut logs = vec![("orderer-node dev".to_owned(), self.run.log())];
+            logs.extend(self.file().nodes.iter().map(|node| (node.name.clone(), read_log(&node.log))));
+            keep_for_inspection(&mut self.run.folder, &logs);
         }
-        if !std::thread::panicking() {
-            return;
-        }
-        for node in &self.file.nodes {
-            let log = fs::read_to_string(&node.log).unwrap_or_default();
-            eprintln!("--- the end of what {} said:\n{}", node.name, tail(&log, 30));
-        }
-        eprintln!("--- everything is in {}", self.folder.path().display());
-        self.folder.disable_cleanup(true);
     }
 }
 
@@ -144,7 +124,7 @@ pub(crate) fn frontends(file: &NetworkFile) -> anyhow::Result<Site> {
 }
 
 fn site_of(file: &NetworkFile, access: BTreeMap<NodeId, NodeAccess>) -> anyhow::Result<Site> {
-    let user = launch::user(file)?;
+    let user = file.user(&file.channel)?;
     let genesis = fs::read(&file.genesis).with_context(|| format!("cannot read {}", file.genesis.display()))?;
     Ok(Site { genesis: genesis.into(), user, access })
 }

@@ -28,6 +28,7 @@ pub mod page;
 pub mod ports;
 pub mod process;
 pub mod processors;
+mod result_files;
 pub mod sim;
 pub mod site;
 pub mod skip;

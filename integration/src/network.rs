@@ -276,15 +276,20 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        if !std::thread::panicking() && !self.has_failed {
-            return;
+        if std::thread::panicking() || self.has_failed {
+            let logs: Vec<_> = self.ids().into_iter().map(|id| (format!("node {id}"), self.log(id))).collect();
+            keep_for_inspection(&mut self.folder, &logs);
         }
-        for id in self.ids() {
-            eprintln!("--- the end of what node {id} said:\n{}", tail(&self.log(id), LOG_LINES));
-        }
-        eprintln!("--- everything is in {}", self.folder.path().display());
-        self.folder.disable_cleanup(true);
     }
+}
+
+/// Prints the ends of a failed network's logs, each under the name of its process, and keeps the network's folder.
+pub(crate) fn keep_for_inspection(folder: &mut TempDir, logs: &[(String, String)]) {
+    for (name, log) in logs {
+        eprintln!("--- the end of what {name} said:\n{}", tail(log, LOG_LINES));
+    }
+    eprintln!("--- everything is in {}", folder.path().display());
+    folder.disable_cleanup(true);
 }
 
 /// Waits until nothing else in this test program runs nodes, and keeps it so.

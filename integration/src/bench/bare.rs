@@ -7,33 +7,34 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
-use orderer_node::dev::NetworkFile;
 use toml::Table;
 
 use crate::binary;
+use crate::dev_network::run::{DevRun, restart_node};
 use crate::process::Process;
+use crate::result_files::write_json;
 
-/// Starts the nodes of a network that stands still, and its frontends, and notes their processes in `file`, which is
-/// `network`'s content.
+/// Stops `dev`, starts its nodes and frontends again, and notes the new processes in its `network.json`.
 ///
 /// # Errors
-/// A configuration cannot be changed, or a process not started.
-pub(super) fn start(network: &Path, file: &mut NetworkFile) -> anyhow::Result<Vec<Process>> {
-    let mut processes = Vec::new();
-    for node in &mut file.nodes {
+/// A configuration cannot be changed, or a process does not start.
+pub(super) async fn restart(run: &mut DevRun) -> anyhow::Result<()> {
+    run.stop();
+    for node in &mut run.file.nodes {
         serve_no_clients(&node.config).with_context(|| node.config.display().to_string())?;
-        let process = Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)?;
+        let process = restart_node(node)?;
         node.pid = process.id();
-        processes.push(process);
+        run.processes.push(process);
     }
-    for frontend in &mut file.frontends {
+    for frontend in &mut run.file.frontends {
         let program = binary::beside("frontend-shim")?;
         let process = Process::start_frontend(&frontend.name, &program, &frontend.config, &frontend.log)?;
         frontend.pid = process.id();
-        processes.push(process);
+        run.processes.push(process);
     }
-    fs::write(network, serde_json::to_string_pretty(file)?).with_context(|| network.display().to_string())?;
-    Ok(processes)
+    write_json(&run.file, &run.network_file())?;
+    let sockets = run.file.frontends.iter().map(|frontend| frontend.status_socket.clone()).collect();
+    run.wait_until_open(sockets).await
 }
 
 fn serve_no_clients(config: &Path) -> anyhow::Result<()> {

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
 use super::args::{CompareArgs, TargetsArgs, WINDOW_USUAL};
 use super::console::{columns, number};
 use super::table::{Row, SCHEMA, TargetsTable, Unit};
-use super::{read_json, targets};
+use super::targets;
+use crate::result_files::read_json;
 
 /// Growth of a cost by more than this share is a regression.
 pub(crate) const TOLERATED: f64 = 0.10;
@@ -142,9 +144,9 @@ fn costs(table: &TargetsTable) -> BTreeMap<&str, (&Row, f64)> {
 /// # Errors
 /// [`Refusal`], or a file that cannot be read, or a measurement that cannot be made.
 pub(super) async fn run(args: &CompareArgs) -> anyhow::Result<bool> {
-    let before: TargetsTable = read_json(&args.against)?;
+    let before: TargetsTable = read_table(&args.against)?;
     let now = match &args.with {
-        Some(file) => read_json(file)?,
+        Some(file) => read_table(file)?,
         None => measure_again(args, &before).await?,
     };
     let comparison = compare(&before, &now).context("these two cannot be compared")?;
@@ -185,6 +187,10 @@ impl fmt::Display for Comparison {
         }
         Ok(())
     }
+}
+
+fn read_table(file: &Path) -> anyhow::Result<TargetsTable> {
+    read_json(file, "what `bench` writes")
 }
 
 #[cfg(test)]

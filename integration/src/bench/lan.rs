@@ -20,8 +20,9 @@ use super::load::{self, Content, Extent, LoadPlan, Outcome, Pace};
 use super::machine::MachineFacts;
 use super::network::{DevProcess, NetworkPlan};
 use super::receivers::Receivers;
+use super::signing;
 use super::table::SCHEMA;
-use super::{signing, write_json, write_text};
+use crate::result_files::{write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

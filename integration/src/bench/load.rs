@@ -1,19 +1,14 @@
-//! Runs one load with `loadgen`, as a separate process so that its processor time is counted separately.
+//! One load of a measurement, in the terms of `loadgen`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use serde_json::Value;
-use tokio::process::Command;
-use tokio::time::timeout;
 
-use super::read_json;
-use crate::binary;
+use crate::loadgen::child::ChildLoad;
 use crate::loadgen::{ProcessCost, Report};
-use crate::process::tail;
 
 /// Whom to load.
 #[derive(Clone, Debug)]
@@ -216,20 +211,7 @@ impl Outcome {
 /// # Errors
 /// The load could not be made. What became of the envelopes is in the report.
 pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Outcome> {
-    let file = folder.join("report.json");
-    if file.exists() {
-        std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
-    }
-    let mut command = Command::new(binary::beside("loadgen")?);
-    command.args(plan.arguments(target)).arg("--json").arg(&file);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    let running = command.spawn().context("cannot start loadgen")?;
-    let ended = timeout(plan.patience(), running.wait_with_output()).await;
-    let ended = ended.context("loadgen does not come to an end")?.context("cannot wait for loadgen")?;
-    if !file.exists() {
-        bail!("loadgen: {}", tail(String::from_utf8_lossy(&ended.stderr).trim(), 3));
-    }
-    let json: Value = read_json(&file)?;
+    let json: Value = ChildLoad::start("report", &plan.arguments(target), folder, plan.patience())?.finish_as().await?;
     let report = serde_json::from_value(json.clone()).context("not a report of this version of loadgen")?;
     Ok(Outcome { report, json })
 }

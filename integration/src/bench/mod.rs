@@ -28,12 +28,6 @@ mod table;
 pub mod targets;
 mod yardsticks;
 
-use std::path::Path;
-
-use anyhow::Context as _;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
 pub use args::{
     BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, ScaleArgs, ScaleCurve, TargetsArgs,
 };
@@ -53,18 +47,4 @@ pub async fn run(args: &BenchArgs) -> anyhow::Result<bool> {
         Command::Scale(args) => scale::run(args).await,
         Command::Compare(args) => compare::run(args).await,
     }
-}
-
-fn write_json(value: &impl Serialize, file: &Path) -> anyhow::Result<()> {
-    let text = serde_json::to_string_pretty(value).context("the figures cannot be written as JSON")?;
-    write_text(&(text + "\n"), file)
-}
-
-fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
-    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
-}
-
-fn read_json<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
-    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not what `bench` writes", file.display()))
 }

@@ -1,21 +1,17 @@
 //! A network of `orderer-node dev` that lives for one measurement.
 
-use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use frontend_shim::process::status;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
-use orderer_node::dev::{NetworkFile, VerificationOption};
-use tempfile::TempDir;
+use orderer_node::dev::{ProcessEntry, VerificationOption};
 
 use super::args::{Place, WINDOW_USUAL};
 use super::bare;
 use super::load::Target;
-use crate::binary;
-use crate::dev_network::launch::{self, OPEN_TIMEOUT};
+use crate::dev_network::run::DevRun;
 use crate::ports::free_ports;
-use crate::process::{Process, wait_until_ready};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NetworkPlan {
@@ -32,12 +28,7 @@ pub(super) struct NetworkPlan {
 }
 
 /// A running network. Dropping it stops it.
-pub(super) struct DevProcess {
-    /// `dev`, or the nodes and frontends.
-    processes: Vec<Process>,
-    file: NetworkFile,
-    folder: TempDir,
-}
+pub(super) struct DevProcess(DevRun);
 
 impl NetworkPlan {
     /// Four nodes with embedded frontends, which alone check signatures; one channel with blocks of 100.
@@ -77,95 +68,50 @@ impl DevProcess {
     /// # Errors
     /// It ends, or takes too long.
     pub(super) async fn start(plan: &NetworkPlan, place: &Place) -> anyhow::Result<Self> {
-        let folder = temporary_folder(place)?;
-        let port = free_ports(plan.nodes + plan.frontends)?;
-        let program = binary::beside("orderer-node")?;
-        let mut process = launch::start(&program, folder.path(), &plan.arguments(port))?;
-        let deadline = Instant::now() + OPEN_TIMEOUT;
-        let file = launch::wait_for_file(&mut process, folder.path(), deadline).await?;
-        let file = file.with_context(|| format!("no network yet\n{}", process.log_tail()))?;
-        let (sockets, nodes) = (launch::status_sockets(&file), file.nodes.len());
-        let mut started = Self { processes: vec![process], file, folder };
-        started.wait_until_open(&sockets, deadline).await?;
+        let arguments = plan.arguments(free_ports(plan.nodes + plan.frontends)?);
+        let mut run = DevRun::measured(FOLDER_PREFIX, place.dir.as_deref(), &arguments).await?;
         if plan.is_bare {
-            started.stop();
-            started.processes = bare::start(&launch::network_file(started.folder.path()), &mut started.file)?;
-            started.wait_until_open(&sockets[nodes..], Instant::now() + OPEN_TIMEOUT).await?;
+            bare::restart(&mut run).await?;
         }
-        Ok(started)
-    }
-
-    async fn wait_until_open(&mut self, sockets: &[PathBuf], deadline: Instant) -> anyhow::Result<()> {
-        let channels = self.file.channels.len();
-        for socket in sockets {
-            let is_open = || async move { launch::open_channels(socket).await == Some(channels) };
-            let is_open = wait_until_ready(&mut self.processes, deadline, is_open).await?;
-            ensure!(is_open, "{} does not open its channels", socket.display());
-        }
-        Ok(())
-    }
-
-    fn stop(&mut self) {
-        self.processes.drain(..).for_each(|process| launch::stop(process, "bench"));
+        Ok(Self(run))
     }
 
     /// Where files of a measurement may be put.
     pub(super) fn folder(&self) -> &Path {
-        self.folder.path()
+        self.0.folder.path()
     }
 
     /// For a load: the standalone frontends if there are any, otherwise the nodes.
     pub(super) fn target(&self) -> anyhow::Result<Target> {
-        let NetworkFile { nodes, frontends, client, channels, .. } = &self.file;
-        let first = nodes.first().context("a network without nodes")?;
-        let endpoints: Vec<String> = match &frontends[..] {
-            [] => nodes.iter().map(|node| node.address.clone()).collect(),
-            some => some.iter().map(|frontend| frontend.address.clone()).collect(),
-        };
-        let of_nodes = nodes.iter().map(|node| (node.name.clone(), node.pid));
+        let file = &self.0.file;
         Ok(Target {
-            network_file: Some(launch::network_file(self.folder.path())),
-            endpoints,
-            tls_ca: first.tls_ca.clone(),
-            msp_dir: client.msp_dir.clone(),
-            msp_id: client.msp_id.clone(),
-            channels: channels.iter().map(|channel| channel.name.clone()).collect(),
-            processes: of_nodes.chain(frontends.iter().map(|it| (it.name.clone(), it.pid))).collect(),
+            network_file: Some(self.0.network_file()),
+            endpoints: file.entry_points().map(|process| process.address.to_owned()).collect(),
+            tls_ca: file.nodes.first().context("a network without nodes")?.tls_ca.clone(),
+            msp_dir: file.client.msp_dir.clone(),
+            msp_id: file.client.msp_id.clone(),
+            channels: file.channels.iter().map(|channel| channel.name.clone()).collect(),
+            processes: file.processes().map(|process| (process.name.to_owned(), process.pid)).collect(),
         })
     }
 
     /// The nodes, as Deliver clients connect to them.
     pub(super) fn node_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
-        let endpoint = |node: &orderer_node::dev::NodeEntry| Endpoint::tls(&node.address, &node.tls_ca, None);
-        Ok(self.file.nodes.iter().map(endpoint).collect::<Result<_, _>>()?)
+        Ok(self.0.file.nodes.iter().map(|node| ProcessEntry::from(node).endpoint()).collect::<Result<_, _>>()?)
     }
 
     /// A client of the first channel.
     pub(super) fn user(&self) -> anyhow::Result<EnvelopeFactory> {
-        launch::user(&self.file)
+        self.0.file.user(&self.0.file.channel)
     }
 
     /// How many blocks the first channel has at the first node.
     pub(super) async fn height(&self) -> anyhow::Result<u64> {
-        let node = self.file.nodes.first().context("a network without nodes")?;
+        let node = self.0.file.nodes.first().context("a network without nodes")?;
         let report = status::fetch(&node.status_socket).await?;
-        let channel = report.channels.iter().find(|channel| channel.id == self.file.channel);
+        let channel = report.channels.iter().find(|channel| channel.id == self.0.file.channel);
         Ok(channel.context("the node does not know its channel")?.certified_height)
     }
-}
-
-impl Drop for DevProcess {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
-
-/// A folder that is removed when it is dropped.
-///
-/// # Errors
-/// It cannot be made.
-pub(super) fn temporary_folder(place: &Place) -> anyhow::Result<TempDir> {
-    launch::temporary_folder("bench-", place.dir.as_deref())
 }
 
 const fn word(verification: VerificationOption) -> &'static str {
@@ -175,5 +121,6 @@ const fn word(verification: VerificationOption) -> &'static str {
     }
 }
 
+pub(super) const FOLDER_PREFIX: &str = "bench-";
 /// Fabric's own samples take 2 s; in a measurement blocks are to be full, or the wait to be no part of it.
 pub(super) const BLOCK_TIMEOUT_MS: u64 = 500;

@@ -17,7 +17,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::numbers::Line;
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use super::{write_json, write_text};
+use crate::result_files::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

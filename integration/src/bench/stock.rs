@@ -14,9 +14,10 @@ use tokio::time::{sleep, timeout};
 
 use super::args::Place;
 use super::load::Target;
-use super::network::{BLOCK_TIMEOUT_MS, temporary_folder};
+use super::network::{BLOCK_TIMEOUT_MS, FOLDER_PREFIX};
 use crate::client::broadcast;
 use crate::crypto_folder::CryptoFolder;
+use crate::dev_network::run::measurement_folder;
 use crate::fabric::{BlockSigners, FabricNetwork, cryptogen, raft_genesis};
 use crate::material::{self, Cutting, ORDERER_MSP_ID};
 use crate::ports::free_ports;
@@ -97,7 +98,7 @@ impl StockOrderers {
     ) -> anyhow::Result<Self> {
         let sample = std::env::var_os("FABRIC_CFG_PATH").map(PathBuf::from);
         let sample = sample.context("FABRIC_CFG_PATH does not name the folder of Fabric's sample orderer.yaml")?;
-        let folder = temporary_folder(place)?;
+        let folder = measurement_folder(FOLDER_PREFIX, place.dir.as_deref())?;
         let (nodes, port) = (kind.nodes(), free_ports(3 * kind.nodes())?);
         let keys = cryptogen(programs, folder.path())?;
         let setup = Setup { keys: &keys, folder: folder.path(), port, nodes };

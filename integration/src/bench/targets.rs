@@ -14,7 +14,7 @@ use super::scenarios::{self, Scenario, System};
 use super::stock::StockOrderers;
 use super::table::{Row, TargetsTable};
 use super::yardsticks::{Measured, Yardsticks};
-use super::{write_json, write_text};
+use crate::result_files::{write_json, write_text};
 
 /// Measures and says what came out. Gives whether every target is met.
 ///

@@ -1,7 +1,5 @@
 //! Executes the laboratory's commands.
 
-use std::path::Path;
-
 use anyhow::Context as _;
 use clap::Parser as _;
 use serde_json::json;
@@ -12,6 +10,7 @@ use super::finding::Finding;
 use super::measure::measure;
 use super::plan_finding::plan;
 use crate::page::Page;
+use crate::result_files::write_text;
 
 /// Runs a command. Returns whether every target was met.
 ///
@@ -31,12 +30,12 @@ pub fn run(args: &GeoArgs) -> anyhow::Result<bool> {
         GeoCommand::All => all(&conditions)?,
     };
     if let Some(path) = &args.html {
-        write(path, &page(&conditions, &findings).render())?;
+        write_text(&page(&conditions, &findings).render(), path)?;
     }
     if let Some(path) = &args.json {
         let findings: Vec<_> = findings.iter().map(Finding::json).collect();
         let text = json!({"schema": SCHEMA, "conditions": describe(&conditions), "findings": findings});
-        write(path, &format!("{text:#}\n"))?;
+        write_text(&format!("{text:#}\n"), path)?;
     }
     Ok(findings.iter().flat_map(|finding| &finding.targets).all(|target| target.is_met))
 }
@@ -86,10 +85,6 @@ fn describe(conditions: &Conditions) -> String {
         weather.jitter,
         cost.sync.as_micros()
     )
-}
-
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The version of the JSON output.

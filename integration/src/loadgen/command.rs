@@ -1,14 +1,11 @@
 //! Runs the command: one load, or several at different rates.
 
-use std::path::Path;
-
-use anyhow::Context as _;
-
 use super::args::LoadgenArgs;
 use super::metrics::timeline::csv;
 use super::report::Report;
 use super::report::text::table_of_rates;
 use super::run::Load;
+use crate::result_files::{write_json, write_text};
 
 /// Loads an ordering service, prints what came out, and gives it. What should not be is among its failures.
 ///
@@ -18,11 +15,10 @@ pub async fn run(args: &LoadgenArgs) -> anyhow::Result<Report> {
     let report = Load::prepare(args).await?.run().await?;
     print!("{report}");
     if let Some(file) = &args.json {
-        let text = serde_json::to_string_pretty(&report).context("the report cannot be written as JSON")?;
-        write(file, &(text + "\n"))?;
+        write_json(&report, file)?;
     }
     if let Some(file) = &args.csv {
-        write(file, &csv(&report.timeline))?;
+        write_text(&csv(&report.timeline), file)?;
     }
     println!("{}", report.last_line());
     Ok(report)
@@ -47,12 +43,7 @@ pub async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
     }
     print!("{}", table_of_rates(&reports));
     if let Some(file) = &args.json {
-        let text = serde_json::to_string_pretty(&reports).context("the reports cannot be written as JSON")?;
-        write(file, &(text + "\n"))?;
+        write_json(&reports, file)?;
     }
     Ok(reports.into_iter().flat_map(|report| report.failures).collect())
-}
-
-fn write(file: &Path, text: &str) -> anyhow::Result<()> {
-    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
 }

@@ -21,6 +21,7 @@
 
 mod args;
 mod chain;
+pub(crate) mod child;
 mod command;
 mod envelopes;
 mod key;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use blockcutter::Verification;
@@ -10,11 +10,10 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::config::Config;
-use orderer_node::dev::{NetworkFile, NodeEntry};
+use orderer_node::dev::{ChannelEntry, NetworkFile, NodeEntry, ProcessEntry};
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
-use serde::Deserialize;
 
 use super::args::{LoadgenArgs, NamedProcess};
 use super::metrics::stages::StatusSocket;
@@ -59,44 +58,6 @@ pub(crate) struct Inside {
     pub(crate) settings: GroupSettings,
 }
 
-/// What a network.json may say besides.
-#[derive(Debug, Default, Deserialize)]
-struct More {
-    /// All channels, the usual one among them.
-    #[serde(default)]
-    channels: Vec<ChannelEntry>,
-    /// Processes in front of the nodes.
-    #[serde(default)]
-    frontends: Vec<FrontendEntry>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct ChannelEntry {
-    name: ChannelName,
-    genesis: PathBuf,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "String")]
-struct ChannelName(ChannelId);
-
-impl TryFrom<String> for ChannelName {
-    type Error = String;
-
-    fn try_from(name: String) -> Result<Self, String> {
-        ChannelId::new(&name).map(Self).map_err(|error| error.to_string())
-    }
-}
-
-#[derive(Debug, Deserialize)]
-struct FrontendEntry {
-    name: String,
-    address: String,
-    pid: u32,
-    tls_ca: PathBuf,
-    status_socket: Option<PathBuf>,
-}
-
 impl Target {
     /// Finds out.
     ///
@@ -119,29 +80,18 @@ impl Target {
     fn from_network(file: &Path, named: &[ChannelId]) -> anyhow::Result<Self> {
         let network = NetworkFile::read(file)?;
         ensure!(!network.nodes.is_empty(), "a network without nodes");
-        let More { frontends, .. } = More::read(file)?;
-        let (msp, msp_id) = (&network.client.msp_dir, &network.client.msp_id);
-        let channels = channels(file, &network, named)?;
-        let factory = |channel: &ChannelEntry| EnvelopeFactory::load(channel.name.0.clone(), msp, msp_id);
-        let at_node = |node: &NodeEntry| Endpoint::tls(&node.address, &node.tls_ca, None);
-        let at_frontend = |frontend: &FrontendEntry| Endpoint::tls(&frontend.address, &frontend.tls_ca, None);
-        let (endpoints, whose) = if frontends.is_empty() {
-            (network.nodes.iter().map(at_node).collect::<Result<_, _>>()?, "embedded frontends".to_owned())
-        } else {
-            let endpoints = frontends.iter().map(at_frontend).collect::<Result<_, _>>()?;
-            (endpoints, format!("{} frontends of their own", frontends.len()))
+        let whose = match network.frontends.len() {
+            0 => "embedded frontends".to_owned(),
+            count => format!("{count} frontends of their own"),
         };
-        let nodes = network.nodes.iter().map(|node| NamedProcess { name: node.name.clone(), pid: node.pid });
-        let in_front = frontends.iter().map(|one| NamedProcess { name: one.name.clone(), pid: one.pid });
-        let socket_of = |node: &NodeEntry| StatusSocket { name: node.name.clone(), path: node.status_socket.clone() };
-        let in_front_of =
-            |one: &FrontendEntry| one.status_socket.clone().map(|path| StatusSocket { name: one.name.clone(), path });
-        let status_sockets = network.nodes.iter().map(socket_of).chain(frontends.iter().filter_map(in_front_of));
+        let process = |one: ProcessEntry<'_>| NamedProcess { name: one.name.to_owned(), pid: one.pid };
+        let socket = |one: ProcessEntry<'_>| StatusSocket { name: one.name.to_owned(), path: one.status_socket.into() };
+        let channels = channels(&network, named)?;
         Ok(Self {
-            status_sockets: status_sockets.collect(),
-            endpoints,
-            factories: channels.iter().map(factory).collect::<Result<_, _>>()?,
-            processes: nodes.chain(in_front).collect(),
+            status_sockets: network.processes().map(socket).collect(),
+            endpoints: network.entry_points().map(ProcessEntry::endpoint).collect::<Result<_, _>>()?,
+            factories: channels.iter().map(|channel| network.user(&channel.name)).collect::<Result<_, _>>()?,
+            processes: network.processes().map(process).collect(),
             background: Background {
                 orderer: format!("orderer-node dev, {} nodes with {whose}", network.nodes.len()),
                 nodes: Some(network.nodes.len()),
@@ -204,27 +154,20 @@ impl Inside {
                 fs::read(&channel.genesis).with_context(|| format!("cannot read {}", channel.genesis.display()))?;
             Ok(Bytes::from(block))
         };
-        let genesis = channels(file, &network, named)?.into_iter().map(read).collect::<anyhow::Result<_>>()?;
+        let genesis = channels(&network, named)?.into_iter().map(read).collect::<anyhow::Result<_>>()?;
         let identity = identity.context("no node has a certificate for TLS")?;
         Ok(Self { genesis, identity, settings: network.ordering })
     }
 }
 
-impl More {
-    fn read(file: &Path) -> anyhow::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(file)?)?)
-    }
-}
-
 /// The channels of a network that are named, or all of them.
-fn channels(file: &Path, network: &NetworkFile, named: &[ChannelId]) -> anyhow::Result<Vec<ChannelEntry>> {
-    let mut known = More::read(file)?.channels;
+fn channels(network: &NetworkFile, named: &[ChannelId]) -> anyhow::Result<Vec<ChannelEntry>> {
+    let mut known = network.channels.clone();
     if known.is_empty() {
-        let name = ChannelName(ChannelId::new(&network.channel)?);
-        known.push(ChannelEntry { name, genesis: network.genesis.clone() });
+        known.push(ChannelEntry { name: network.channel.clone(), genesis: network.genesis.clone() });
     }
     let find = |name: &ChannelId| {
-        let found = known.iter().find(|channel| channel.name.0 == *name);
+        let found = known.iter().find(|channel| channel.name == name.as_str());
         found.cloned().with_context(|| format!("the network has no channel {name}"))
     };
     if named.is_empty() { Ok(known) } else { named.iter().map(find).collect() }
@@ -257,6 +200,8 @@ const UNKNOWN: &str = "not known to the load generator";
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::path::PathBuf;
+
     use clap::Parser as _;
 
     use super::*;

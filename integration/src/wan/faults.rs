@@ -8,13 +8,15 @@ use futures::future::try_join_all;
 
 use super::args::FaultsArgs;
 use super::layout::Layout;
-use super::load::{Load, LoadPlan};
+use super::load::LoadPlan;
 use super::network::{ClientSite, WanNetwork};
 use super::outcome::{Fault, FaultsOutcome, LeaderChange, SiteCourse};
+use super::page;
 use super::reigns::{Beginning, Reigns};
-use super::{page, write_json, write_text};
 use crate::campaign::{Audit, Watch};
 use crate::loadgen::Report;
+use crate::loadgen::child::ChildLoad;
+use crate::result_files::{write_json, write_text};
 use crate::site::NodeId;
 
 /// Runs it.
@@ -35,14 +37,14 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
         warmup_s: 0,
         tick_ms: TICK_MS,
     };
-    let loads = clients.iter().map(|client| Load::start(client, &plan, network.folder()));
+    let loads = clients.iter().map(|client| plan.start(client, network.folder()));
     let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
     let mut course =
         Course { network: &mut network, watches: &watches, step: Duration::from_secs(args.step), done: Vec::new() };
     course.rest().await;
     course.play(args, &layout).await?;
     let done = course.done;
-    let reports = try_join_all(loads.into_iter().map(Load::finish)).await?;
+    let reports = try_join_all(loads.into_iter().map(ChildLoad::finish)).await?;
     let leaders: Vec<Led> =
         reigns.seen().into_iter().map(|it| (it.clone(), network.site(it.leader as NodeId + 1))).collect();
     let audit = Audit::of(&network.nodes, &ids).await.context("the chains at the end")?;

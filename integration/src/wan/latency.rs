@@ -1,7 +1,6 @@
 //! `wan latency`: the client latency at each site, beside the lower bound from message delays.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -9,11 +8,12 @@ use futures::future::try_join_all;
 
 use super::args::LatencyArgs;
 use super::layout::Layout;
-use super::load::{Load, LoadPlan};
+use super::load::LoadPlan;
 use super::network::{ClientSite, Reign, WanNetwork};
 use super::outcome::{LatencyOutcome, SiteLatency};
-use super::write_json;
 use crate::loadgen::Report;
+use crate::loadgen::child::ChildLoad;
+use crate::result_files::{read_json, write_json};
 
 /// Medians by site.
 type Laboratory = BTreeMap<String, f64>;
@@ -24,7 +24,8 @@ type Laboratory = BTreeMap<String, f64>;
 /// It cannot be measured.
 pub(super) async fn run(args: &LatencyArgs) -> anyhow::Result<Vec<String>> {
     let layout = Layout::of(&args.setting)?;
-    let laboratory = args.against.as_deref().map(read_laboratory).transpose()?.unwrap_or_default();
+    let read = |file| read_json(file, "an object of sites and ms");
+    let laboratory: Laboratory = args.against.as_deref().map(read).transpose()?.unwrap_or_default();
     let mut runs = Vec::new();
     let mut failures = Vec::new();
     let mut setting = String::new();
@@ -78,9 +79,9 @@ async fn measure(
     tokio::time::sleep(SETTLE).await;
     if args.rate.is_some() {
         let before = network.reign(&ids).await?;
-        let loads = clients.iter().map(|client| Load::start(client, &plan, network.folder()));
+        let loads = clients.iter().map(|client| plan.start(client, network.folder()));
         let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
-        let reports = try_join_all(loads.into_iter().map(Load::finish)).await?;
+        let reports = try_join_all(loads.into_iter().map(ChildLoad::finish)).await?;
         let after = network.reign(&ids).await?;
         for (client, report) in clients.iter().zip(&reports) {
             judged(client, report, (before, after))?;
@@ -89,7 +90,7 @@ async fn measure(
     }
     for client in &clients {
         let before = network.reign(&ids).await?;
-        let report = Load::start(client, &plan, network.folder())?.finish().await?;
+        let report = plan.start(client, network.folder())?.finish().await?;
         let after = network.reign(&ids).await?;
         judged(client, &report, (before, after))?;
         eprintln!("{}: p50 {:.1} ms", client.site, report.latency.p50_ms);
@@ -149,11 +150,6 @@ fn judge(site: &SiteLatency, within: Option<f64>) -> Option<String> {
     within
         .filter(|within| off.abs() > *within)
         .map(|_| format!("{name}: p50 {p50:.1} ms is {off:.1} % from {expected:.1} ms"))
-}
-
-fn read_laboratory(file: &Path) -> anyhow::Result<Laboratory> {
-    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not an object of sites and ms", file.display()))
 }
 
 const WARMUP_S: u64 = 3;

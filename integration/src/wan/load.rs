@@ -1,15 +1,11 @@
 //! The clients of one site: a `loadgen` process that sends to the site's frontend.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::ffi::OsString;
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-
 use super::network::ClientSite;
-use crate::binary;
-use crate::loadgen::Report;
-use crate::process::{Process, tail};
+use crate::loadgen::child::ChildLoad;
 
 /// What to send, and for how long.
 #[derive(Clone, Copy, Debug)]
@@ -22,57 +18,27 @@ pub(super) struct LoadPlan {
     pub(super) tick_ms: u64,
 }
 
-/// One of them at work. It is killed when this is dropped.
-pub(super) struct Load {
-    process: Process,
-    report: PathBuf,
-    patience: Duration,
-}
-
-impl Load {
-    /// Begins; `folder` takes what it writes.
+impl LoadPlan {
+    /// Starts the load of one site; `folder` takes what it writes.
     ///
     /// # Errors
     /// It cannot be started.
-    pub(super) fn start(client: &ClientSite, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Self> {
-        let report = folder.join(format!("{}.json", client.name));
-        if report.exists() {
-            std::fs::remove_file(&report).with_context(|| format!("cannot remove {}", report.display()))?;
-        }
-        let mut command = Command::new(binary::beside("loadgen")?);
-        command.args(["--endpoint", &client.address, "--mspid", &client.msp_id, "--channel", &client.channel]);
-        command.arg("--tls-ca").arg(&client.tls_ca).arg("--msp").arg(&client.msp_dir).arg("--json").arg(&report);
-        for (name, value) in [
-            ("--size", u64::from(plan.payload_bytes)),
-            ("--for", plan.seconds),
-            ("--warmup", plan.warmup_s),
-            ("--tick-ms", plan.tick_ms),
-        ] {
-            command.arg(name).arg(value.to_string());
-        }
-        match plan.rate_per_s {
-            Some(rate) => command.args(["--rate", &rate.to_string()]),
-            None => command.args(["--outstanding", "1"]),
-        };
-        let log = folder.join(format!("{}.load.log", client.name));
-        let process = Process::start(&format!("loadgen at {}", client.name), &mut command, &log)?;
-        Ok(Self { process, report, patience: Duration::from_secs(plan.seconds + plan.warmup_s) + PATIENCE })
-    }
-
-    /// Waits until it has ended, and reads what it has written.
-    ///
-    /// # Errors
-    /// It could not load, or does not end.
-    pub(super) async fn finish(mut self) -> anyhow::Result<Report> {
-        let waited = tokio::task::spawn_blocking(move || {
-            let ended = self.process.wait(self.patience);
-            (ended, self)
-        });
-        let (ended, load) = waited.await?;
-        ended?;
-        ensure!(load.report.exists(), "{}: {}", load.process.name(), tail(load.process.log().trim(), 3));
-        let text = std::fs::read(&load.report).with_context(|| format!("cannot read {}", load.report.display()))?;
-        serde_json::from_slice(&text).with_context(|| format!("{} is no report", load.report.display()))
+    pub(super) fn start(&self, client: &ClientSite, folder: &Path) -> anyhow::Result<ChildLoad> {
+        let pace = self.rate_per_s.map_or(("--outstanding", 1), |rate| ("--rate", rate));
+        let options: [(&str, OsString); 10] = [
+            ("--endpoint", (&client.address).into()),
+            ("--mspid", (&client.msp_id).into()),
+            ("--channel", (&client.channel).into()),
+            ("--tls-ca", (&client.tls_ca).into()),
+            ("--msp", (&client.msp_dir).into()),
+            ("--size", self.payload_bytes.to_string().into()),
+            ("--for", self.seconds.to_string().into()),
+            ("--warmup", self.warmup_s.to_string().into()),
+            ("--tick-ms", self.tick_ms.to_string().into()),
+            (pace.0, pace.1.to_string().into()),
+        ];
+        let arguments: Vec<OsString> = options.into_iter().flat_map(|(name, value)| [name.into(), value]).collect();
+        ChildLoad::start(&client.name, &arguments, folder, Duration::from_secs(self.seconds + self.warmup_s) + PATIENCE)
     }
 }
 

@@ -16,10 +16,6 @@ mod outcome;
 mod page;
 mod reigns;
 
-use std::path::Path;
-
-use anyhow::Context as _;
-
 pub use args::{Command, FaultsArgs, LatencyArgs, SettingArgs, WanArgs};
 
 /// Does what is asked for. Gives what should not be.
@@ -31,13 +27,4 @@ pub async fn run(args: &WanArgs) -> anyhow::Result<Vec<String>> {
         Command::Latency(args) => latency::run(args).await,
         Command::Faults(args) => faults::run(args).await,
     }
-}
-
-fn write_json(value: &impl serde::Serialize, file: &Path) -> anyhow::Result<()> {
-    let text = serde_json::to_string_pretty(value).context("the figures cannot be written as JSON")?;
-    write_text(&(text + "\n"), file)
-}
-
-fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
-    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
 }

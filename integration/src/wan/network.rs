@@ -3,37 +3,30 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::slice;
-use std::time::Instant;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use orderer_node::dev::NetworkFile;
-use tempfile::TempDir;
 
 use super::args::SettingArgs;
 use super::layout::Layout;
-use crate::binary;
 use crate::dev_network;
-use crate::dev_network::launch::{self, OPEN_TIMEOUT};
+use crate::dev_network::run::{DevRun, restart_node};
 use crate::ports::free_ports;
-use crate::process::{Process, wait_until_ready};
+use crate::process::Process;
 use crate::site::{NodeId, Site};
 
 /// A running network. Dropping it stops it.
 pub(super) struct WanNetwork {
-    process: Option<Process>,
     /// Nodes that were killed and started again.
     restarted: BTreeMap<NodeId, Process>,
-    file: NetworkFile,
+    run: DevRun,
     /// The nodes.
     pub(super) nodes: Site,
     /// The frontends, by their numbers.
     pub(super) frontends: Site,
     /// How it is set up, in a line.
     pub(super) description: String,
-    folder: TempDir,
 }
 
 /// Where the clients of one site connect.
@@ -111,27 +104,15 @@ impl WanNetwork {
     /// # Errors
     /// It ends, or takes too long.
     pub(super) async fn start(setting: &SettingArgs, layout: &Layout, block: u32) -> anyhow::Result<Self> {
-        let folder = launch::temporary_folder("wan-", setting.dir.as_deref())?;
-        let program = binary::beside("orderer-node")?;
-        let mut process = launch::start(&program, folder.path(), &setting.arguments(layout, block)?)?;
-        let deadline = Instant::now() + OPEN_TIMEOUT;
-        let too_slow = |process: &Process| format!("the network does not open\n{}", process.log_tail());
-        let file = launch::wait_for_file(&mut process, folder.path(), deadline).await?;
-        let file = file.with_context(|| too_slow(&process))?;
-        let (nodes, frontends) = (dev_network::site(&file)?, dev_network::frontends(&file)?);
-        for socket in &launch::status_sockets(&file) {
-            let is_open = || async move { launch::open_channels(socket).await.is_some_and(|count| count > 0) };
-            let is_open = wait_until_ready(slice::from_mut(&mut process), deadline, is_open).await?;
-            ensure!(is_open, too_slow(&process));
-        }
-        let description = setting.describe(layout, &file.ordering.to_string());
-        let restarted = BTreeMap::new();
-        Ok(Self { process: Some(process), restarted, file, nodes, frontends, description, folder })
+        let run = DevRun::measured("wan-", setting.dir.as_deref(), &setting.arguments(layout, block)?).await?;
+        let (nodes, frontends) = (dev_network::site(&run.file)?, dev_network::frontends(&run.file)?);
+        let description = setting.describe(layout, &run.file.ordering.to_string());
+        Ok(Self { restarted: BTreeMap::new(), run, nodes, frontends, description })
     }
 
     /// Where files may be put.
     pub(super) fn folder(&self) -> &Path {
-        self.folder.path()
+        self.run.folder.path()
     }
 
     /// One for each frontend, in order.
@@ -141,16 +122,16 @@ impl WanNetwork {
             site: it.site.clone().unwrap_or_default(),
             address: it.address.clone(),
             tls_ca: it.tls_ca.clone(),
-            msp_dir: self.file.client.msp_dir.clone(),
-            msp_id: self.file.client.msp_id.clone(),
-            channel: self.file.channel.clone(),
+            msp_dir: self.run.file.client.msp_dir.clone(),
+            msp_id: self.run.file.client.msp_id.clone(),
+            channel: self.run.file.channel.clone(),
         };
-        self.file.frontends.iter().map(client).collect()
+        self.run.file.frontends.iter().map(client).collect()
     }
 
     /// The site of a node.
     pub(super) fn site(&self, id: NodeId) -> String {
-        let node = self.file.nodes.get(id as usize - 1);
+        let node = self.run.file.nodes.get(id as usize - 1);
         node.and_then(|node| node.site.clone()).unwrap_or_default()
     }
 
@@ -178,7 +159,7 @@ impl WanNetwork {
         if let Some(process) = self.restarted.remove(&id) {
             return process.kill();
         }
-        let node = self.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
+        let node = self.run.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
         kill(Pid::from_raw(node.pid.cast_signed()), Signal::SIGKILL)
             .with_context(|| format!("cannot kill {}", node.name))
     }
@@ -188,19 +169,9 @@ impl WanNetwork {
     /// # Errors
     /// It cannot be started.
     pub(super) fn restart(&mut self, id: NodeId) -> anyhow::Result<()> {
-        let node = self.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
-        let process = Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)?;
-        self.restarted.insert(id, process);
+        let node = self.run.file.nodes.get(id as usize - 1).with_context(|| format!("there is no node {id}"))?;
+        self.restarted.insert(id, restart_node(node)?);
         Ok(())
-    }
-}
-
-impl Drop for WanNetwork {
-    fn drop(&mut self) {
-        self.restarted.clear();
-        if let Some(process) = self.process.take() {
-            launch::stop(process, "wan");
-        }
     }
 }
 

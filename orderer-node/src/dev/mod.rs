@@ -43,7 +43,7 @@ use fleet::Fleet;
 use frontends::FrontendPlan;
 pub use genesis::channel_profile;
 use network::{Network, NodePlan};
-pub use network_file::{ChannelEntry, ClientEntry, FrontendEntry, NetworkFile, NodeEntry};
+pub use network_file::{ChannelEntry, ClientEntry, FrontendEntry, NetworkFile, NodeEntry, ProcessEntry};
 pub use ordering::{FaultModelOption, OrderingOptions};
 pub use plan::{ChannelOptions, VerificationOption};
 use scenario::Scenario;
@@ -227,11 +227,9 @@ fn describe_frontends(frontends: &[(FrontendPlan, FrontendFiles)], fleet: &Fleet
 /// Lists processes that survive from an earlier run on this folder, which was killed before it could stop them.
 fn leftovers(description_file: &Path) -> String {
     let Ok(earlier) = NetworkFile::read(description_file) else { return String::new() };
-    let nodes = earlier.nodes.iter().map(|node| (&node.name, node.pid));
-    let living: Vec<String> = nodes
-        .chain(earlier.frontends.iter().map(|frontend| (&frontend.name, frontend.pid)))
-        .filter(|(_, pid)| kill(Pid::from_raw(pid.cast_signed()), None).is_ok())
-        .map(|(name, pid)| format!("{name} as process {pid}"))
+    let living: Vec<String> = (earlier.processes())
+        .filter(|process| kill(Pid::from_raw(process.pid.cast_signed()), None).is_ok())
+        .map(|process| format!("{} as process {}", process.name, process.pid))
         .collect();
     if living.is_empty() {
         String::new()

@@ -4,10 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use fabric_proto::ChannelId;
 use replica_host::settings::GroupSettings;
 use serde::{Deserialize, Serialize};
 
 use super::data_folder::write_whole;
+use crate::client::{ClientError, Endpoint, EnvelopeFactory};
 
 /// The content of `network.json`. All paths are absolute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,6 +107,43 @@ pub struct ClientEntry {
     pub msp_id: String,
 }
 
+/// What the entries of nodes have in common with those of standalone frontends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProcessEntry<'a> {
+    /// Such as `o1` or `f1`.
+    pub name: &'a str,
+    /// Where it serves Broadcast and Deliver over TLS, `host:port`.
+    pub address: &'a str,
+    /// Its process id.
+    pub pid: u32,
+    /// The Unix socket that serves `/status` over HTTP.
+    pub status_socket: &'a Path,
+    /// The CA of its server certificate, a PEM file.
+    pub tls_ca: &'a Path,
+}
+
+impl ProcessEntry<'_> {
+    /// How clients reach it.
+    ///
+    /// # Errors
+    /// The certificate of its CA cannot be used.
+    pub fn endpoint(self) -> Result<Endpoint, ClientError> {
+        Endpoint::tls(self.address, self.tls_ca, None)
+    }
+}
+
+impl<'a> From<&'a NodeEntry> for ProcessEntry<'a> {
+    fn from(NodeEntry { name, address, pid, status_socket, tls_ca, .. }: &'a NodeEntry) -> Self {
+        Self { name, address, pid: *pid, status_socket, tls_ca }
+    }
+}
+
+impl<'a> From<&'a FrontendEntry> for ProcessEntry<'a> {
+    fn from(FrontendEntry { name, address, pid, status_socket, tls_ca, .. }: &'a FrontendEntry) -> Self {
+        Self { name, address, pid: *pid, status_socket, tls_ca }
+    }
+}
+
 impl NetworkFile {
     /// Reads the file.
     ///
@@ -113,6 +152,24 @@ impl NetworkFile {
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("{} does not describe a network", path.display()))
+    }
+
+    /// The nodes, then the standalone frontends.
+    pub fn processes(&self) -> impl Iterator<Item = ProcessEntry<'_>> {
+        self.nodes.iter().map(ProcessEntry::from).chain(self.frontends.iter().map(ProcessEntry::from))
+    }
+
+    /// Where a load is sent: the standalone frontends if there are any, otherwise the nodes.
+    pub fn entry_points(&self) -> impl Iterator<Item = ProcessEntry<'_>> {
+        self.processes().skip(if self.frontends.is_empty() { 0 } else { self.nodes.len() })
+    }
+
+    /// Signs for a channel as the network's client.
+    ///
+    /// # Errors
+    /// The name is no channel id, or the client's keys cannot be used.
+    pub fn user(&self, channel: &str) -> anyhow::Result<EnvelopeFactory> {
+        Ok(EnvelopeFactory::load(ChannelId::new(channel)?, &self.client.msp_dir, &self.client.msp_id)?)
     }
 
     pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {

@@ -15,7 +15,7 @@ use super::display::Display;
 use super::fleet::{ChannelStatus, Fleet};
 use super::follower::Follower;
 use super::network::Network;
-use super::network_file::NetworkFile;
+use super::network_file::{NetworkFile, NodeEntry, ProcessEntry};
 use super::plan::VerificationOption;
 use crate::client::{Endpoint, EnvelopeFactory, Latencies, LatencyRecorder, LoadCounts, LoadPlan, OpenLoop};
 
@@ -44,16 +44,10 @@ impl<'a> Scenario<'a> {
     /// # Errors
     /// The client's keys or an authority's certificate cannot be used.
     pub(super) fn new(network: &'a Network, description: &'a NetworkFile, args: &DevArgs) -> anyhow::Result<Self> {
-        let client = &description.client;
-        let factory = EnvelopeFactory::load(network.config.channel_id().clone(), &client.msp_dir, &client.msp_id)?;
-        let endpoint =
-            |node: &super::NodeEntry| Ok((node.name.clone(), Endpoint::tls(&node.address, &node.tls_ca, None)?));
-        let endpoints = description.nodes.iter().map(endpoint).collect::<anyhow::Result<Vec<_>>>()?;
-        let load_endpoints = description.frontends.iter().map(|it| Endpoint::tls(&it.address, &it.tls_ca, None));
-        let mut load_endpoints = load_endpoints.collect::<Result<Vec<_>, _>>()?;
-        if load_endpoints.is_empty() {
-            load_endpoints.extend(endpoints.iter().map(|(_, endpoint)| endpoint.clone()));
-        }
+        let factory = description.user(&description.channel)?;
+        let endpoint = |node: &NodeEntry| Ok((node.name.clone(), ProcessEntry::from(node).endpoint()?));
+        let endpoints = description.nodes.iter().map(endpoint).collect::<anyhow::Result<_>>()?;
+        let load_endpoints = description.entry_points().map(ProcessEntry::endpoint).collect::<Result<_, _>>()?;
         Ok(Self {
             description,
             config: &network.config,

@@ -11,6 +11,7 @@ use crate::loadgen::metrics::sampler::ProcessShare;
 use crate::loadgen::metrics::stages::ProcessStages;
 use crate::loadgen::metrics::timeline::Tick;
 use crate::page::{Axis, BarPart, Chart, Mark, Page, Part, Section, Series, StackedBars, Table};
+use crate::result_files::write_text;
 
 /// A load by the name of its file.
 struct Run {
@@ -27,8 +28,7 @@ pub fn render_report(args: &ReportArgs) -> anyhow::Result<()> {
     for file in &args.runs {
         runs.extend(read(file)?);
     }
-    let text = page(&runs).render();
-    fs::write(&args.out, text).with_context(|| format!("cannot write {}", args.out.display()))?;
+    write_text(&page(&runs).render(), &args.out)?;
     println!("{} loads in {}", runs.len(), args.out.display());
     Ok(())
 }

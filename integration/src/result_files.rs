@@ -1,0 +1,22 @@
+//! The files in which the measuring tools keep their results.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub(crate) fn write_json(value: &impl Serialize, file: &Path) -> anyhow::Result<()> {
+    let text = serde_json::to_string_pretty(value).context("the figures cannot be written as JSON")?;
+    write_text(&(text + "\n"), file)
+}
+
+pub(crate) fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Reads a file that should be what `expected` says, as in "a report".
+pub(crate) fn read_json<T: DeserializeOwned>(file: &Path, expected: &str) -> anyhow::Result<T> {
+    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    serde_json::from_slice(&text).with_context(|| format!("{} is not {expected}", file.display()))
+}
