@@ -89,6 +89,8 @@ pub struct DevArgs {
 
 /// Runs a network until a stop signal arrives or the requested time is over.
 ///
+/// Each node is a process of the calling program, which must answer `node --config FILE` with [`crate::node::run`].
+///
 /// # Errors
 /// The network cannot start, or a final check fails.
 pub async fn run(args: DevArgs) -> anyhow::Result<()> {

@@ -5,6 +5,7 @@
 
 mod blockcutter;
 mod channel_tool;
+mod embedder;
 mod fabric_channel;
 mod fabric_proto;
 mod frontend_shim;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, Status};
+use fabric_proto::orderer::deliver_response::Type;
 use fabric_proto::orderer::{BroadcastResponse, DeliverResponse};
 use frontend_shim::client::{AtomicBroadcastClient, broadcast_response, deliver_response};
 use frontend_shim::config::{ListenerSettings, Settings, SettingsError};
@@ -9,12 +10,13 @@ use frontend_shim::ledger::{Ledger, LedgerError};
 use frontend_shim::local_msp::LocalMsp;
 use frontend_shim::standalone::Standalone;
 use frontend_shim::status;
+use integration::material::Cutting;
+use integration::network::{Network, temporary_folder};
+use orderer_node::client::Seek;
 use prost::Message as _;
 
 use super::{ORDERER, encoded_block, fixture};
 
-/// Only compiled: a frontend connects to the nodes of its channel, and those have fixed ports.
-#[expect(dead_code)]
 async fn serve_and_call(settings: Settings, envelope: Bytes, seek: Bytes) -> anyhow::Result<DeliverResponse> {
     let status_socket = settings.status_socket.clone().unwrap();
     let running = Standalone::start(settings).await?;
@@ -28,6 +30,28 @@ async fn serve_and_call(settings: Settings, envelope: Bytes, seek: Bytes) -> any
     assert!(status::fetch(&status_socket).await?.complaints.is_empty());
     running.stop().await;
     Ok(block)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_frontend_has_an_envelope_ordered_and_delivers_its_block() {
+    let network = Network::start(&Cutting { message_count_max: 1, ..Cutting::default() }).await.unwrap();
+    let (folder, keys) = (temporary_folder().unwrap(), fixture(ORDERER));
+    let text = format!(
+        "data_dir = 'data'\nstatus_socket = 'status.sock'\n\
+         [identity]\ncertificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'\n\
+         [[listen]]\ntcp = '127.0.0.1:0'\n\
+         [[channel]]\ngenesis = 'genesis.block'\n",
+        keys = keys.display()
+    );
+    std::fs::write(folder.path().join("genesis.block"), network.genesis()).unwrap();
+    std::fs::write(folder.path().join("frontend.toml"), text).unwrap();
+    let settings = Settings::load(&folder.path().join("frontend.toml")).unwrap();
+
+    let (envelope, seek) = (network.user().transaction(b"hello"), network.user().seek(&Seek::range(1, 1)));
+    let answer = serve_and_call(settings, envelope.clone(), seek).await.unwrap();
+    let Some(Type::Block(block)) = answer.r#type else { panic!("no block: {answer:?}") };
+    assert_eq!(network.verifier().unwrap().verify_next(&block.encode_to_vec()).unwrap().envelopes, [envelope]);
+    assert!(!folder.path().join("status.sock").exists(), "a frontend that has stopped leaves no socket");
 }
 
 #[test]

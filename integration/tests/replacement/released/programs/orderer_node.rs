@@ -1,12 +1,16 @@
 //! A user of `orderer-node`: a program that embeds a node or a development network.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use clap::Parser;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::{ChannelId, Envelope};
+use integration::dev_network::DevNetwork;
+use integration::material::{self, Cutting};
+use integration::ports::{free_ports, is_free};
+use integration::site::wait_until;
 use orderer_node::client::{BroadcastClient, Content, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use orderer_node::config::{Config, Resolved};
 use orderer_node::dev::{self, DevArgs, NetworkFile};
@@ -16,18 +20,16 @@ use orderer_node::operations::FixedLogSpec;
 use orderer_node::{error_text, node, status};
 use tokio_util::sync::CancellationToken;
 
+use super::embedder::Embedder;
 use super::{ORDERER, fixture};
 
-/// Only compiled: it runs until the process gets a signal.
-#[expect(dead_code)]
+/// Runs until the process gets a signal.
 async fn run_a_node(file: &Path) -> Result<(), String> {
     let config = Config::load(file).map_err(|error| error.to_string())?;
     let log = Arc::new(FixedLogSpec(config.log.clone()));
     node::run(config, log).await.map_err(|error| error_text::describe(&error))
 }
 
-/// Only compiled: the node connects to the other consenters of the channel, and those have fixed ports.
-#[expect(dead_code)]
 async fn join_and_leave(config: &Resolved, genesis: Bytes) -> anyhow::Result<()> {
     let ((faults, _reports), shutdown) = (Faults::channel(), CancellationToken::new());
     let registrar = node::start(config, Arc::new(FixedLogSpec("info".into())), faults, shutdown.clone()).await?;
@@ -40,14 +42,10 @@ async fn join_and_leave(config: &Resolved, genesis: Bytes) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Only compiled: it starts a process for each node, on fixed ports.
-#[expect(dead_code)]
 async fn run_a_network(arguments: DevArgs) -> anyhow::Result<()> {
     dev::run(arguments).await
 }
 
-/// Only compiled: it needs a running development network.
-#[expect(dead_code)]
 async fn call_a_network(folder: &Path) -> anyhow::Result<(Option<Block>, String)> {
     let network = NetworkFile::read(&folder.join("network.json"))?;
     let (node, client) = (&network.nodes[0], &network.client);
@@ -58,6 +56,67 @@ async fn call_a_network(folder: &Path) -> anyhow::Result<(Option<Block>, String)
     assert_eq!(answer.status, Status::Success, "{}", answer.info);
     let mut blocks = DeliverClient::open(&connection, &factory, Seek::from(1).with_content(Content::Blocks)).await?;
     Ok((blocks.next().await?, status::text(&frontend_shim::status::fetch(&node.status_socket).await?)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_network_of_embedded_nodes_orders_an_envelope_and_stops_when_asked() {
+    #[derive(Parser)]
+    enum Command {
+        Dev(Box<DevArgs>),
+        Node {
+            #[arg(long)]
+            config: PathBuf,
+        },
+    }
+    match Embedder::enter().map(Command::parse_from) {
+        Some(Command::Dev(arguments)) => return run_a_network(*arguments).await.unwrap(),
+        Some(Command::Node { config }) => return run_a_node(&config).await.unwrap(),
+        None => {}
+    }
+    let name = "an_embedded_network_of_embedded_nodes_orders_an_envelope_and_stops_when_asked";
+    let (program, port) = (Embedder::of_test(module_path!(), name), free_ports(4).unwrap());
+    let arguments = ["--base-port", &port.to_string(), "--channel", "embedded", "--max-message-count", "1"];
+    let network = DevNetwork::start_by(program.command(), &arguments).await.unwrap();
+
+    let (block, status) = call_a_network(&network.folder().join("data")).await.unwrap();
+    let block = block.unwrap();
+    assert_eq!(block.header.unwrap().number, 1);
+    let data = |envelope| Envelope::decode(envelope).unwrap().data().to_vec();
+    assert_eq!(block.data.unwrap().data.into_iter().map(data).collect::<Vec<_>>(), [b"hello"]);
+    assert!(status.contains("embedded") && !status.contains("NOT HEALTHY"), "{status}");
+
+    // Opened now, because they are removed with the network.
+    let logs: Vec<_> = network.file().nodes.iter().map(|node| std::fs::File::open(&node.log).unwrap()).collect();
+    let of_dev = network.stop().await.unwrap();
+    assert!(of_dev.contains("SIGINT: stopping") && of_dev.contains("1 passed"), "{of_dev}");
+    assert_eq!(logs.len(), 4);
+    for log in logs.into_iter().map(|log| std::io::read_to_string(log).unwrap()) {
+        assert!(log.contains("1 passed"), "`run_a_node` returns `Ok` after the signal:\n{log}");
+    }
+}
+
+#[tokio::test]
+async fn an_embedded_node_names_the_configuration_that_it_cannot_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let error = run_a_node(&folder.path().join("absent.toml")).await.unwrap_err();
+    assert!(error.contains("absent.toml"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_node_joins_a_channel_leaves_it_and_frees_its_port() {
+    let (folder, keys, port) = (tempfile::tempdir().unwrap(), fixture(ORDERER), free_ports(4).unwrap());
+    let text = format!(
+        "listen_address = '127.0.0.1:{port}'\ndata_dir = 'data'\nchannels = []\n\
+         [msp]\ndir = '{keys}/msp'\nid = 'OrdererMSP'\n\
+         [tls]\ncertificate = '{keys}/tls/server.crt'\nkey = '{keys}/tls/server.key'\n",
+        keys = keys.display()
+    );
+    let config = Config::parse(&text, &folder.path().join("node.toml")).unwrap();
+    join_and_leave(&config, material::genesis("embedded", port, &Cutting::default()).unwrap()).await.unwrap();
+    for gone in ["joined/embedded.block", "ledger/embedded"].map(|name| config.data_dir.join(name)) {
+        assert!(gone.parent().unwrap().is_dir() && !gone.exists(), "{}", gone.display());
+    }
+    wait_until("the node has freed its port", async || Ok(is_free(port))).await.unwrap();
 }
 
 #[test]
