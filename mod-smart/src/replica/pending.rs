@@ -218,9 +218,10 @@ impl Pending {
 
     /// Forgets every body under an id that was ordered.
     pub(crate) fn remove(&mut self, id: RequestId) {
-        let queue = self.clients.get(&id.client);
-        let digests = queue.and_then(|queue| queue.requests.get(&(id.session, id.sequence))).cloned();
-        for digest in digests.unwrap_or_default() {
+        let queue = self.clients.get_mut(&id.client);
+        let digests = queue.and_then(|queue| queue.requests.get_mut(&(id.session, id.sequence)));
+        // Taken, because a copy would allocate for every request. `drop_body` removes the empty entry.
+        for digest in digests.map(std::mem::take).unwrap_or_default() {
             if let Some(request) = self.drop_body(digest) {
                 self.ordered.keep(request);
             }
