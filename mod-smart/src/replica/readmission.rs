@@ -37,7 +37,7 @@ pub(crate) struct Readmission {
     /// `None` while this replica may vote.
     silent: Option<Silent>,
     /// When it last asked for a regency on behalf of another replica.
-    granted: BTreeMap<ReplicaId, Time>,
+    granted: BTreeMap<ReplicaId, Grant>,
     /// The replicas that sent a message which they must remember, since this replica started.
     heard: Voters,
     /// Whether this replica has run before, so that `heard` may be incomplete.
@@ -49,6 +49,15 @@ pub(crate) struct Readmission {
     /// Whether this replica was voting before its last restart, so that the group had begun, and its journal lacks the
     /// answered probes.
     spoke_before: bool,
+}
+
+/// A regency change that this replica asked for on behalf of a non-voting one.
+#[derive(Clone, Copy, Debug)]
+struct Grant {
+    at: Time,
+    /// No checkpoint was stable yet. A replica that may have voted waits for one, so the grant was for a member of a
+    /// new group.
+    is_founding: bool,
 }
 
 /// The state of a non-voting replica.
@@ -118,7 +127,7 @@ impl Readmission {
 
     /// The STOP sent at this time expired without effect, so the replica that it was granted to may ask again.
     pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
-        self.granted.retain(|_, at| Some(*at) != since);
+        self.granted.retain(|_, grant| Some(grant.at) != since);
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -310,18 +319,21 @@ impl Replica {
     }
 
     /// A non-voting replica asks for a later regency in order to be readmitted. It cannot prove the need, so each
-    /// replica is granted this once per readmission interval.
+    /// replica is granted this once per readmission interval. A grant at the founding of the group does not count
+    /// against later ones.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
         if !status.is_silent || status.wants <= current || self.is_silent() || !self.regencies.is_synced() {
             return;
         }
         let interval = self.limits.readmission_interval;
-        let is_granted = self.readmission.granted.get(&sender).is_some_and(|at| now < at.after(interval));
+        let is_founding = self.checkpoints.stable_instance().0 == 0;
+        let earlier = self.readmission.granted.get(&sender).filter(|grant| grant.is_founding == is_founding);
+        let is_granted = earlier.is_some_and(|grant| now < grant.at.after(interval));
         if is_granted || self.regencies.wants(self.me) > current {
             return;
         }
-        self.readmission.granted.insert(sender, now);
+        self.readmission.granted.insert(sender, Grant { at: now, is_founding });
         self.regencies.reason = Some(StopReason::Readmission);
         self.want(now, status.wants.min(self.farthest_regency()), actions);
         self.follow_stops(now, actions);

@@ -173,3 +173,28 @@ fn a_liar_that_calls_the_group_new_to_one_and_old_to_the_others_divides_nobody()
         }
     }
 }
+
+#[test]
+fn a_member_that_needed_a_regency_to_join_a_new_group_is_readmitted_at_once_after_losing_its_disk() {
+    for seed in 1..=10 {
+        let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits(), seed);
+        world.run(SECOND);
+        let mut sequence = 0;
+        for is_founding in [true, false] {
+            world.wipe(3);
+            world.start_silent(3);
+            world.run(SECOND);
+            if !is_founding {
+                load(&mut world, sequence + 1..=sequence + 60);
+                sequence += 60;
+            }
+            let votes = |world: &World| !world.replica(3).is_silent();
+            assert!(world.run_until(15 * SECOND, votes), "seed {seed}, founding: {is_founding}");
+            load(&mut world, sequence + 1..=sequence + 60);
+            sequence += 60;
+        }
+        world.run(SECOND);
+        check_all_delivered(&world, sequence as usize);
+        assert_eq!(regency(&world, 0), Regency(2), "seed {seed}: one change for each");
+    }
+}
