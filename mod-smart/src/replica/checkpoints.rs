@@ -246,6 +246,16 @@ impl Replica {
         self.compare_state(instance, actions);
     }
 
+    /// Compares the newest local state that has a certificate after a restart, because the crash may have come before
+    /// the comparison.
+    pub(crate) fn report_divergence(&self, actions: &mut Vec<Action>) {
+        let Checkpoints { taken, agreed, .. } = &self.checkpoints;
+        let mut compared = taken.iter().filter_map(|(at, ours)| Some(agreed.get(at)?.digest() == ours.digest()));
+        if compared.next_back() == Some(false) {
+            report(self.me, MisbehaviourKind::Diverged, actions);
+        }
+    }
+
     /// Resends the newest checkpoint vote after a restart, because it may not have been sent.
     pub(crate) fn repeat_checkpoint_vote(&self, actions: &mut Vec<Action>) {
         if let Some((&instance, &digest)) = self.checkpoints.said.last_key_value()

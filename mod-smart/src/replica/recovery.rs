@@ -238,6 +238,7 @@ impl Recovered {
         // The crash may have come between the record of a certificate and its file.
         let unkept = replica.base_checkpoint().filter(|base| Some(base.instance()) > self.kept_stable);
         actions.extend(unkept.cloned().map(Action::KeepStable));
+        replica.report_divergence(actions);
         replica.repeat_checkpoint_vote(actions);
         // The crash may have come between a proposal's record and that of the vote for it.
         self.replica.open_next(Time(0), actions);

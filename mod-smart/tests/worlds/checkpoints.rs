@@ -136,6 +136,22 @@ fn a_replica_with_another_state_is_named_by_the_others_and_by_itself() {
 }
 
 #[test]
+fn a_replica_with_another_state_names_itself_after_a_crash_between_that_state_and_its_certificate() {
+    for (padding, reports) in [(0, 0), (1, 1)] {
+        let mut world = world(4, 5);
+        world.nodes[2].padding += padding;
+        load(&mut world, 1..=60);
+        world.run(SECOND);
+        world.crash(2);
+        world.nodes[2].disk.stable = None;
+        world.nodes[2].reports.clear();
+        world.restart(2);
+        let named = mod_smart::Misbehaviour { replica: ReplicaId(2), kind: MisbehaviourKind::Diverged };
+        assert_eq!(world.node(2).reports, vec![named; reports]);
+    }
+}
+
+#[test]
 fn lost_checkpoint_votes_are_sent_again_when_the_group_is_idle() {
     let mut world = world(4, 8);
     for node in &mut world.nodes {
