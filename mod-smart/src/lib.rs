@@ -47,7 +47,7 @@ pub use limits::Limits;
 pub use message::Message;
 pub use quorum::{FaultModel, View, Voters, Weight};
 pub use record::Record;
-pub use replica::{Recovered, Replica, Restored};
+pub use replica::{DropReason, Dropped, Recovered, Replica, Restored};
 pub use request::Request;
 pub use seal::{Keyring, Reject, Sealed, Signature, Signer};
 pub use sessions::{RequestState, Sessions};

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::certificate::{Proof, SignedVote, Vote};
+use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
 use crate::checkpoint::{Manifest, SignedCheckpoint, StableCheckpoint};
 use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId, RequestId};
@@ -159,6 +159,33 @@ pub struct DecidedBatch {
 }
 
 impl Message {
+    /// The name of this kind of message, for logs.
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Propose(_) => "PROPOSE",
+            Self::Vote(SignedVote { vote: Vote { kind: VoteKind::Write, .. }, .. }) => "WRITE",
+            Self::Vote(_) => "ACCEPT",
+            Self::Status(_) => "STATUS",
+            Self::FetchBodies(_) => "FETCH_BODIES",
+            Self::Bodies(_) => "BODIES",
+            Self::Offer(_) => "OFFER",
+            Self::FetchDecisions(_) => "FETCH_DECISIONS",
+            Self::Decisions(_) => "DECISIONS",
+            Self::Stop(_) => "STOP",
+            Self::StopData(_) => "STOPDATA",
+            Self::Sync(_) => "SYNC",
+            Self::FetchBatch(..) => "FETCH_BATCH",
+            Self::Batch(..) => "BATCH",
+            Self::Checkpoint(_) => "CHECKPOINT",
+            Self::Stable(..) => "STABLE",
+            Self::FetchChunk(..) => "FETCH_CHUNK",
+            Self::Chunk(..) => "CHUNK",
+            Self::Probe(_) => "PROBE",
+            Self::ProbeReply(_) => "PROBE_REPLY",
+        }
+    }
+
     /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {

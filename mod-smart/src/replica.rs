@@ -7,6 +7,7 @@
 
 mod catch_up;
 mod checkpoints;
+mod dropped;
 mod hand_over;
 mod history;
 mod instance;
@@ -37,6 +38,7 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
+pub use dropped::{DropReason, Dropped};
 pub use leader_timeout::StopReason;
 pub use recovery::{Recovered, RecoveryError, Restored};
 
@@ -71,6 +73,8 @@ pub struct Replica {
     /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
     /// either changes.
     made_room_at: Option<(InstanceId, Regency)>,
+    /// The last event's message, if it was dropped. Only the host reads this.
+    dropped: Option<Dropped>,
 }
 
 impl Replica {
@@ -108,11 +112,13 @@ impl Replica {
             status_due: Time(0),
             ended_at: None,
             made_room_at: None,
+            dropped: None,
         }
     }
 
     /// Handles one event and appends the resulting actions, in order.
     pub fn handle(&mut self, now: Time, event: Event, actions: &mut Vec<Action>) {
+        self.dropped = None;
         self.start_clocks(now);
         self.remove_ended_when_due(now);
         match event {
@@ -128,6 +134,13 @@ impl Replica {
         self.deliver_tentatively(actions);
         self.propose(now, actions);
         debug_assert!(self.invariants().is_ok(), "{:?}", self.invariants());
+    }
+
+    /// The message of the last event with the reason why it was dropped. `None` if it was used, or if the event was no
+    /// message. A host that traces drops reads this after each [`Replica::handle`].
+    #[must_use]
+    pub const fn dropped(&self) -> Option<Dropped> {
+        self.dropped
     }
 
     /// Takes up to `count_max` new orphans: requests that were answered `Held` and whose sessions ended before they
@@ -250,9 +263,9 @@ impl Replica {
     }
 
     fn on_message(&mut self, now: Time, message: Sealed<Message>, actions: &mut Vec<Action>) {
-        let sender = message.sender();
+        let (sender, kind) = (message.sender(), message.value().kind());
         self.readmission.hear(sender, message.value());
-        match message.into_value() {
+        let handled = match message.into_value() {
             Message::Propose(propose) => self.on_propose(now, sender, propose, actions),
             Message::Vote(vote) => self.on_vote(now, vote, actions),
             Message::Status(status) => self.on_status(now, sender, status, actions),
@@ -269,10 +282,14 @@ impl Replica {
             Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, (instance, index), chunk, actions),
             Message::Probe(nonce) => self.on_probe(now, sender, nonce, actions),
             Message::ProbeReply(reply) => self.on_probe_reply(sender, &reply, actions),
-            Message::Offer(requests) => self.on_offer(sender, &requests, actions),
+            Message::Offer(requests) => {
+                self.on_offer(sender, &requests, actions);
+                Ok(())
+            }
             Message::FetchDecisions(from) => self.on_fetch_decisions(now, sender, from, actions),
             Message::Decisions(decisions) => self.on_decisions(now, sender, decisions, actions),
-        }
+        };
+        self.dropped = handled.err().map(|reason| Dropped { sender, kind, reason });
     }
 
     /// Alg. 1 lines 3 to 5: adds a request to the pool and answers its client. The body is made durable first, so an

@@ -13,6 +13,7 @@ mod checkpointing;
 pub mod clock;
 pub mod decision_budget;
 pub mod disk_thread;
+mod drop_pace;
 mod effects;
 mod inbound;
 pub mod misbehaviour;

@@ -1,5 +1,6 @@
 //! Catch-up: fetches missing decisions with their proofs from other replicas. A faulty source costs one retry.
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::{Replica, send};
 use crate::action::Action;
 use crate::allowance::Allowance;
@@ -101,33 +102,39 @@ impl Replica {
         sender: ReplicaId,
         from: InstanceId,
         actions: &mut Vec<Action>,
-    ) {
-        if from > self.delivered || from.0 == 0 || sender == self.me {
-            return;
-        }
+    ) -> Handled {
+        drop_if(from > self.delivered, DropReason::Unavailable)?;
+        drop_if(from.0 == 0, DropReason::Invalid)?;
+        drop_if(sender == self.me, DropReason::OwnMessage)?;
         let interval = self.limits.fetch_interval;
         let peer = self.peers.entry(sender).or_default();
-        if peer.served.is_some_and(|(earlier, at)| from <= earlier && now < at.after(interval / 2)) {
-            return;
-        }
+        let is_early = peer.served.is_some_and(|(earlier, at)| from <= earlier && now < at.after(interval / 2));
+        drop_if(is_early, DropReason::RateLimited)?;
         peer.served = Some((from, now));
         if from > self.checkpoints.log_start() {
             actions.push(Action::SendDecisions { to: sender, from });
+            Ok(())
         } else {
-            self.give_stable(now, sender, from, actions);
+            self.give_stable(now, sender, from, actions)
         }
     }
 
     /// Sends the stable checkpoint, if it is of this instance or a later one. The manifest grows with the state, so it
     /// is rate-limited.
-    pub(super) fn give_stable(&mut self, now: Time, to: ReplicaId, from: InstanceId, actions: &mut Vec<Action>) {
+    pub(super) fn give_stable(
+        &mut self,
+        now: Time,
+        to: ReplicaId,
+        from: InstanceId,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
         let state = self.checkpoints.to_give().filter(|(stable, _)| stable.instance() >= from);
-        let Some((stable, manifest)) = state else { return };
+        let (stable, manifest) = state.ok_or(DropReason::Unavailable)?;
         let given = &mut self.peers.entry(to).or_default().bodies;
-        if given.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
-            given.add(manifest.chunks() * size_of::<Digest>());
-            send(to, Message::Stable(stable.clone(), manifest.clone()), actions);
-        }
+        drop_if(given.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) == 0, DropReason::RateLimited)?;
+        given.add(manifest.chunks() * size_of::<Digest>());
+        send(to, Message::Stable(stable.clone(), manifest.clone()), actions);
+        Ok(())
     }
 
     /// Delivers the decisions that continue this replica's sequence. Their proofs are already verified.
@@ -137,22 +144,24 @@ impl Replica {
         sender: ReplicaId,
         decisions: Vec<DecidedBatch>,
         actions: &mut Vec<Action>,
-    ) {
+    ) -> Handled {
+        drop_if(self.is_installing(), DropReason::Installing)?;
         let before = self.delivered;
+        let has_later = decisions.iter().any(|decision| decision.proof.instance() > before);
         for decision in decisions {
-            if decision.proof.instance() == self.delivered.next() && !self.is_installing() {
+            if decision.proof.instance() == self.delivered.next() {
                 self.deliver_learnt(now, decision, actions);
             }
         }
-        if self.delivered == before {
-            return;
-        }
+        drop_if(!has_later, DropReason::Delivered)?;
+        drop_if(self.delivered == before, DropReason::OutsideWindow)?;
         self.catch_up = CatchUp::default();
         self.open_next(now, actions);
         self.deliver_ready(now, actions);
         if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
             self.ask_for_decisions(now, sender, actions);
         }
+        Ok(())
     }
 
     /// Bodies are made durable before the decision that names them, as in the normal case.

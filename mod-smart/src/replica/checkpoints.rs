@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::instance;
 use super::{Replica, report, send};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
@@ -42,16 +43,6 @@ pub(crate) struct Checkpoints {
     cut_at: InstanceId,
     /// Decisions up to here are no longer in the log.
     log_start: InstanceId,
-}
-
-/// The result of recording a checkpoint vote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Heard {
-    New,
-    /// It is a duplicate, or older than all votes kept of its voter.
-    Old,
-    /// The voter contradicts itself.
-    Double,
 }
 
 impl Checkpoints {
@@ -142,19 +133,20 @@ impl Checkpoints {
         self.log_start = after;
     }
 
-    fn hear(&mut self, signed: SignedCheckpoint) -> Heard {
+    /// Keeps a vote, unless its voter has one for that instance already or enough newer ones.
+    fn record_vote(&mut self, signed: SignedCheckpoint) -> Handled {
         let votes = self.votes.entry(signed.voter).or_default();
         match votes.get(&signed.vote.instance) {
-            Some(earlier) if earlier.vote == signed.vote => return Heard::Old,
-            Some(_) => return Heard::Double,
+            Some(earlier) if earlier.vote == signed.vote => return Err(DropReason::Duplicate),
+            Some(_) => return Err(DropReason::Conflicting),
             None => {}
         }
         let is_full = votes.len() >= CHECKPOINT_VOTES_MAX;
         if is_full && votes.first_key_value().is_some_and(|(oldest, _)| *oldest > signed.vote.instance) {
-            return Heard::Old;
+            return Err(DropReason::Superseded);
         }
         keep_newest(votes, signed.vote.instance, signed, CHECKPOINT_VOTES_MAX);
-        Heard::New
+        Ok(())
     }
 
     fn votes_for(&self, instance: InstanceId) -> impl Iterator<Item = &SignedCheckpoint> {
@@ -275,16 +267,14 @@ impl Replica {
     }
 
     /// Counts a checkpoint vote, which may be this replica's own. Its signature is already verified.
-    pub(super) fn on_checkpoint(&mut self, signed: SignedCheckpoint, actions: &mut Vec<Action>) {
+    pub(super) fn on_checkpoint(&mut self, signed: SignedCheckpoint, actions: &mut Vec<Action>) -> Handled {
         let CheckpointVote { instance, digest } = signed.vote;
-        if instance.0 == 0 || !instance.0.is_multiple_of(self.limits.checkpoint_interval) {
-            return;
+        drop_if(instance.0 == 0 || !instance.0.is_multiple_of(self.limits.checkpoint_interval), DropReason::Invalid)?;
+        let recorded = self.checkpoints.record_vote(signed);
+        if recorded == Err(DropReason::Conflicting) {
+            report(signed.voter, MisbehaviourKind::DoubleVote, actions);
         }
-        match self.checkpoints.hear(signed) {
-            Heard::Old => return,
-            Heard::Double => return report(signed.voter, MisbehaviourKind::DoubleVote, actions),
-            Heard::New => {}
-        }
+        recorded?;
         if let Some(agreed) = self.checkpoints.agreed.get(&instance) {
             if agreed.digest() != digest && signed.voter != self.me {
                 report(signed.voter, MisbehaviourKind::Diverged, actions);
@@ -294,6 +284,7 @@ impl Replica {
         {
             self.become_stable(stable, actions);
         }
+        Ok(())
     }
 
     /// A quorum has the same state. Records the certificate and reports the replicas that voted for another state.

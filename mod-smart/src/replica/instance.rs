@@ -51,6 +51,8 @@ pub(crate) struct Proposal {
 pub(crate) enum Progress {
     /// No threshold was reached.
     None,
+    /// The same vote was counted before.
+    Duplicate,
     /// A quorum wrote: there is a certificate.
     Certified,
     /// A quorum accepted: the instance is decided.
@@ -87,6 +89,7 @@ impl Instance {
         };
         match counted {
             Counted::Waiting => Progress::None,
+            Counted::Duplicate => Progress::Duplicate,
             Counted::Double => Progress::Double,
             Counted::Reached => {
                 let votes = tally.votes_for(digest);

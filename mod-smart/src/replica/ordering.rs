@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::instance::Progress;
 use super::{Replica, report};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
@@ -112,25 +113,35 @@ impl Replica {
     }
 
     /// PROPOSE from the leader (Alg. 6 lines 1 to 5). Only the leader of the epoch may propose, and only once.
-    pub(super) fn on_propose(&mut self, now: Time, sender: ReplicaId, propose: Propose, actions: &mut Vec<Action>) {
+    pub(super) fn on_propose(
+        &mut self,
+        now: Time,
+        sender: ReplicaId,
+        propose: Propose,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
         let (id, epoch) = (propose.instance, propose.epoch);
-        if id <= self.delivered || epoch != self.epoch() {
-            return;
-        }
+        drop_if(id <= self.delivered, DropReason::Delivered)?;
+        drop_if(epoch < self.epoch(), DropReason::StaleRegency)?;
+        drop_if(epoch > self.epoch(), DropReason::FutureRegency)?;
         if sender != self.leader() {
-            return report(sender, MisbehaviourKind::NotLeader, actions);
+            report(sender, MisbehaviourKind::NotLeader, actions);
+            return Err(DropReason::NotLeader);
         }
         if self.is_far_ahead(id) {
             self.on_far_ahead(now, sender, id, actions);
         }
-        let Some(instance) = self.instance_mut(id) else { return };
+        let instance = self.instance_mut(id).ok_or(DropReason::OutsideWindow)?;
+        let is_known = instance.proposal(epoch).is_some();
         if instance.propose(propose).is_err() {
-            return report(sender, MisbehaviourKind::Equivocation, actions);
+            report(sender, MisbehaviourKind::Equivocation, actions);
+            return Err(DropReason::Conflicting);
         }
         if self.is_open(id) {
             self.examine(now, id, actions);
             self.deliver_ready(now, actions);
         }
+        drop_if(is_known, DropReason::Duplicate)
     }
 
     /// Processes early proposals and certificates after the window has moved or a regency has begun.
@@ -145,14 +156,11 @@ impl Replica {
     }
 
     /// Counts a vote (Alg. 6 lines 6 to 14). Its signature is already verified. Votes of earlier regencies are ignored.
-    pub(super) fn on_vote(&mut self, now: Time, vote: SignedVote, actions: &mut Vec<Action>) {
+    pub(super) fn on_vote(&mut self, now: Time, vote: SignedVote, actions: &mut Vec<Action>) -> Handled {
         let id = vote.vote.instance;
-        if vote.vote.kind == VoteKind::Write && !self.view.has_writes() {
-            return;
-        }
-        if id <= self.delivered || vote.vote.epoch < self.epoch() {
-            return;
-        }
+        drop_if(vote.vote.kind == VoteKind::Write && !self.view.has_writes(), DropReason::Invalid)?;
+        drop_if(id <= self.delivered, DropReason::Delivered)?;
+        drop_if(vote.vote.epoch < self.epoch(), DropReason::StaleRegency)?;
         if vote.vote.epoch > self.epoch() {
             return self.keep_early(vote);
         }
@@ -160,14 +168,19 @@ impl Replica {
             self.on_far_ahead(now, vote.voter, id, actions);
         }
         let view = self.view.clone();
-        let Some(instance) = self.instance_mut(id) else { return };
+        let instance = self.instance_mut(id).ok_or(DropReason::OutsideWindow)?;
         match instance.count(vote, &view) {
             Progress::None => {}
-            Progress::Double => report(vote.voter, MisbehaviourKind::DoubleVote, actions),
+            Progress::Duplicate => return Err(DropReason::Duplicate),
+            Progress::Double => {
+                report(vote.voter, MisbehaviourKind::DoubleVote, actions);
+                return Err(DropReason::Conflicting);
+            }
             Progress::Certified if self.is_open(id) => self.accept(now, id, actions),
             Progress::Certified => {}
             Progress::Decided => self.deliver_ready(now, actions),
         }
+        Ok(())
     }
 
     /// Validates the proposal of an open instance. Casts WRITE if the SYNC allows it, the batch is valid and all bodies

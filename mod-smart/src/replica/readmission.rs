@@ -22,6 +22,7 @@
 
 use std::collections::BTreeMap;
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::instance::Instance;
 use super::leader_timeout::StopReason;
 use super::{Replica, send};
@@ -191,11 +192,10 @@ impl Replica {
     }
 
     /// Reports this replica's progress to a replica that lost its disk.
-    pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) {
+    pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) -> Handled {
         let probes = &mut self.peers.entry(sender).or_default().probes;
-        if sender == self.me || !probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX) {
-            return;
-        }
+        drop_if(sender == self.me, DropReason::OwnMessage)?;
+        drop_if(!probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX), DropReason::RateLimited)?;
         // The sender has forgotten its STOP, so the STOP no longer counts.
         self.regencies.forget_stop(sender);
         let is_new = self.readmission.answer(sender, nonce);
@@ -215,6 +215,7 @@ impl Replica {
         // The offer goes first, so that the sender has it when the reply arrives.
         self.offer_promised(now, sender, actions);
         send(sender, Message::ProbeReply(reply), actions);
+        Ok(())
     }
 
     /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the
@@ -228,11 +229,15 @@ impl Replica {
         self.delivered.0 == 0 && is_untouched
     }
 
-    pub(super) fn on_probe_reply(&mut self, sender: ReplicaId, reply: &ProbeReply, actions: &mut Vec<Action>) {
+    pub(super) fn on_probe_reply(
+        &mut self,
+        sender: ReplicaId,
+        reply: &ProbeReply,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
         let (me, open_max) = (self.me, self.limits.instances_open_max);
-        let Some(silent) = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce) else {
-            return;
-        };
+        let silent = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce);
+        let silent = silent.ok_or(DropReason::Unsolicited)?;
         let answered = Answered {
             is_pristine: reply.is_pristine && reply.delivered.instance().0 == 0,
             is_stranger: reply.is_stranger,
@@ -247,6 +252,7 @@ impl Replica {
             silent.silence.until = until;
             actions.push(Action::Persist(Record::Silent(silent.silence)));
         }
+        Ok(())
     }
 
     /// Probes a peer as soon as its link is up, because the members of a new group start at different times.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::pending::Entrance;
 use super::{Replica, send};
 use crate::action::{Action, Recipients};
@@ -56,20 +57,22 @@ impl Replica {
     /// Handles a peer's STATUS. If the regencies differ, the replica in the earlier one learns of the later. If the
     /// peer works on the same instance, this replica resends its proposal and votes. If the peer is ahead, this replica
     /// catches up. A lagging peer starts its own catch-up when it receives this replica's STATUS.
-    pub(super) fn on_status(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
-        if sender == self.me {
-            return;
-        }
+    pub(super) fn on_status(
+        &mut self,
+        now: Time,
+        sender: ReplicaId,
+        status: Status,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
+        drop_if(sender == self.me, DropReason::OwnMessage)?;
         self.note_peer_progress(now, sender, status.delivered);
         self.leader_timeout.reported(sender, status.accept_time);
         self.follow_regency(now, sender, status, actions);
-        if !self.may_repair(now, sender) {
-            return;
-        }
+        drop_if(!self.may_repair(now, sender), DropReason::RateLimited)?;
         self.repair_regency(sender, status, actions);
         self.repair_checkpoint(sender, status, actions);
         if status.delivered != self.delivered || status.regency != self.regencies.current || !self.is_voting() {
-            return;
+            return Ok(());
         }
         let epoch = self.epoch();
         for (_, instance) in self.instances.range(self.delivered.next()..).take(self.limits.instances_open_max as usize)
@@ -84,6 +87,7 @@ impl Replica {
                 send(sender, Message::Vote(vote), actions);
             }
         }
+        Ok(())
     }
 
     /// Rate-limits retransmissions to a peer, because a reply costs more than a request.
@@ -128,24 +132,33 @@ impl Replica {
         sender: ReplicaId,
         (id, digest): (InstanceId, Digest),
         actions: &mut Vec<Action>,
-    ) {
-        let Some(requests) = self.instances.get(&id).and_then(|instance| instance.batch(digest)) else { return };
+    ) -> Handled {
+        let requests = self.instances.get(&id).and_then(|instance| instance.batch(digest));
+        let requests = requests.ok_or(DropReason::Unavailable)?;
         let peer = self.peers.entry(sender).or_default();
-        if peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
-            peer.bodies.add(size_of_val(requests));
-            send(sender, Message::Batch(id, requests.to_vec()), actions);
-        }
+        let left = peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX);
+        drop_if(left == 0, DropReason::RateLimited)?;
+        peer.bodies.add(size_of_val(requests));
+        send(sender, Message::Batch(id, requests.to_vec()), actions);
+        Ok(())
     }
 
     /// Handles a fetched batch. It is used only if a certificate or a proof names it.
-    pub(super) fn on_batch(&mut self, now: Time, id: InstanceId, requests: Vec<Digest>, actions: &mut Vec<Action>) {
+    pub(super) fn on_batch(
+        &mut self,
+        now: Time,
+        id: InstanceId,
+        requests: Vec<Digest>,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
         let digest = Digest::of_batch(&requests);
         let wanted = self.wanted_batches().into_iter().find(|wanted| wanted.instance == id && wanted.digest == digest);
-        let Some(Wanted { epoch, .. }) = wanted else { return };
-        let Some(instance) = self.instance_mut(id) else { return };
+        let Wanted { epoch, .. } = wanted.ok_or(DropReason::Unsolicited)?;
+        let instance = self.instance_mut(id).ok_or(DropReason::OutsideWindow)?;
         instance.learn_batch(Propose { instance: id, epoch, requests });
         self.fetching.due = None;
         self.deliver_ready(now, actions);
+        Ok(())
     }
 
     /// The batches that open instances are bound to, or were decided to be, and that are not known here.
@@ -178,7 +191,7 @@ impl Replica {
         sender: ReplicaId,
         digests: &[Digest],
         actions: &mut Vec<Action>,
-    ) {
+    ) -> Handled {
         let peer = self.peers.entry(sender).or_default();
         let left = peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX);
         let (mut bytes, mut bodies, mut given) = (0, Vec::new(), BTreeSet::new());
@@ -192,26 +205,30 @@ impl Replica {
         }
         // Failed lookups count against the rate limit too.
         peer.bodies.add(digests.len().saturating_sub(bodies.len()) * size_of::<Digest>());
-        if !bodies.is_empty() {
-            peer.bodies.add(bodies.iter().map(|request| request.bytes().len()).sum());
-            send(sender, Message::Bodies(bodies), actions);
-        }
+        drop_if(left == 0, DropReason::RateLimited)?;
+        drop_if(bodies.is_empty(), DropReason::Unavailable)?;
+        peer.bodies.add(bodies.iter().map(|request| request.bytes().len()).sum());
+        send(sender, Message::Bodies(bodies), actions);
+        Ok(())
     }
 
     /// Handles bodies fetched for a proposal or after an offer. Their clients' seals are already verified. A body that
-    /// no proposal needs is admitted like any request, within its client's share.
+    /// no proposal needs is admitted like any request, within its client's share. The message counts as dropped if
+    /// no body is new, for the reason of the last one.
     pub(super) fn on_bodies(
         &mut self,
         now: Time,
         sender: ReplicaId,
         requests: &[Sealed<Request>],
         actions: &mut Vec<Action>,
-    ) {
-        let mut is_regained = false;
+    ) -> Handled {
+        let (mut is_regained, mut handled) = (false, Err(DropReason::Invalid));
         for request in requests {
             let digest = request.digest();
             let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked };
             let admitted = self.admit(now, request, entrance);
+            let is_new = admitted.map_err(DropReason::of_refused_body);
+            handled = handled.or(is_new.and_then(|is_new| drop_if(!is_new, DropReason::Duplicate)));
             if admitted == Ok(true) {
                 actions.push(Action::Persist(Record::Body(request.clone())));
                 is_regained |= self.promises.regain(digest) && self.pending.promise(digest, &self.limits);
@@ -221,6 +238,7 @@ impl Replica {
         if is_regained {
             self.fetch_rest(sender, actions);
         }
+        handled
     }
 
     fn fetch_again(&mut self, now: Time, actions: &mut Vec<Action>) {

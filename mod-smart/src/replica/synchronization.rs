@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use super::dropped::{DropReason, Handled, drop_if};
 use super::leader_timeout::StopReason;
 use super::{Replica, report, send};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
@@ -133,12 +134,19 @@ impl Replica {
     }
 
     /// STOP of another replica (Alg. 3 lines 5 to 10).
-    pub(super) fn on_stop(&mut self, now: Time, sender: ReplicaId, wanted: Regency, actions: &mut Vec<Action>) {
+    pub(super) fn on_stop(
+        &mut self,
+        now: Time,
+        sender: ReplicaId,
+        wanted: Regency,
+        actions: &mut Vec<Action>,
+    ) -> Handled {
         let known = self.regencies.stops.entry(sender).or_default();
-        if wanted > *known {
-            *known = wanted;
-            self.follow_stops(now, actions);
-        }
+        drop_if(wanted == *known, DropReason::Duplicate)?;
+        drop_if(wanted < *known, DropReason::Superseded)?;
+        *known = wanted;
+        self.follow_stops(now, actions);
+        Ok(())
     }
 
     /// Joins a STOP of `f + 1` replicas, because one of them is correct and has a reason. Enters the regency at a
@@ -230,28 +238,25 @@ impl Replica {
     }
 
     /// Handles a STOPDATA for a regency that this replica leads (Alg. 3 lines 12 to 16). It is already verified.
-    pub(super) fn on_stop_data(&mut self, now: Time, collect: SignedStopData, actions: &mut Vec<Action>) {
+    pub(super) fn on_stop_data(&mut self, now: Time, collect: SignedStopData, actions: &mut Vec<Action>) -> Handled {
         let (sender, regency) = (collect.sender, collect.data.regency);
-        if self.view.leader(regency) != self.me || regency < self.regencies.current || self.is_silent() {
-            return;
-        }
-        if !collect.data.is_grounded(self.limits.instances_open_max) {
-            return;
-        }
+        drop_if(self.view.leader(regency) != self.me, DropReason::WrongRecipient)?;
+        drop_if(regency < self.regencies.current, DropReason::StaleRegency)?;
+        drop_if(self.is_silent(), DropReason::NonVoting)?;
+        drop_if(!collect.data.is_grounded(self.limits.instances_open_max), DropReason::Ungrounded)?;
         if regency == self.regencies.current && self.regencies.is_synced() {
-            if let Some(sync) =
-                self.regencies.sync.clone().filter(|_| sender != self.me && self.may_repair(now, sender))
-            {
-                send(sender, Message::Sync(sync), actions);
-            }
-            return;
+            // The regency has begun, so the STOPDATA only shows that its sender lacks the SYNC.
+            let sync = self.regencies.sync.clone().ok_or(DropReason::Unavailable)?;
+            drop_if(sender == self.me, DropReason::Superseded)?;
+            drop_if(!self.may_repair(now, sender), DropReason::RateLimited)?;
+            send(sender, Message::Sync(sync), actions);
+            return Ok(());
         }
         let known = self.regencies.collects.get(&sender);
-        if known.is_some_and(|known| known.data.regency > regency) {
-            return;
-        }
+        drop_if(known.is_some_and(|known| known.data.regency > regency), DropReason::Superseded)?;
         self.regencies.collects.insert(sender, collect);
         self.begin_when_enough(now, actions);
+        Ok(())
     }
 
     /// Builds the SYNC from `n - f` STOPDATA messages, whether or not the preceding STOPs were received.
@@ -272,29 +277,30 @@ impl Replica {
 
     /// Handles a SYNC (Alg. 4). Its parts prove that the regency began, regardless of the sender. The leader's own SYNC
     /// replaces a forwarded one, because the leader proposes what its own binds.
-    pub(super) fn on_sync(&mut self, now: Time, sender: ReplicaId, sync: Sync, actions: &mut Vec<Action>) {
-        if !sync.is_grounded(self.limits.instances_open_max) || sync.regency < self.regencies.current {
-            return;
-        }
+    pub(super) fn on_sync(&mut self, now: Time, sender: ReplicaId, sync: Sync, actions: &mut Vec<Action>) -> Handled {
+        drop_if(!sync.is_grounded(self.limits.instances_open_max), DropReason::Ungrounded)?;
+        drop_if(sync.regency < self.regencies.current, DropReason::StaleRegency)?;
         let is_leaders = sender == self.view.leader(sync.regency);
         if sync.regency > self.regencies.begun() {
             self.regencies.is_leaders = is_leaders;
             self.begin(now, sync, Recipients::One(self.me), actions);
+            Ok(())
         } else if is_leaders && !std::mem::replace(&mut self.regencies.is_leaders, true) {
-            self.exchange(now, sync, actions);
+            self.exchange(now, sync, actions)
+        } else {
+            Err(DropReason::Duplicate)
         }
     }
 
     /// Replaces a forwarded SYNC by the leader's. Votes already cast remain, and none is cast twice.
-    fn exchange(&mut self, now: Time, sync: Sync, actions: &mut Vec<Action>) {
-        if self.regencies.sync.as_ref() == Some(&sync) {
-            return;
-        }
+    fn exchange(&mut self, now: Time, sync: Sync, actions: &mut Vec<Action>) -> Handled {
+        drop_if(self.regencies.sync.as_ref() == Some(&sync), DropReason::Duplicate)?;
         actions.push(Action::Persist(Record::Synced(sync.clone())));
         self.regencies.sync = Some(sync);
         self.adopt_proofs();
         self.open_next(now, actions);
         self.deliver_ready(now, actions);
+        Ok(())
     }
 
     /// Whether this replica knows for certain what the leader is bound to, so that a proposal can prove the leader
@@ -383,18 +389,18 @@ impl Replica {
 
     /// Buffers a vote of a regency that has not begun here. For each sender only one regency is kept, with at most two
     /// votes for each open or early instance.
-    pub(super) fn keep_early(&mut self, vote: SignedVote) {
+    pub(super) fn keep_early(&mut self, vote: SignedVote) -> Handled {
         let kept_max = 2 * (self.limits.instances_open_max + self.limits.instances_early_max) as usize;
         let kept = self.regencies.early.entry(vote.voter).or_default();
         let known = kept.first().map(|earlier| earlier.vote.epoch);
         if known.is_some_and(|epoch| epoch < vote.vote.epoch) {
             kept.clear();
-        } else if known.is_some_and(|epoch| epoch > vote.vote.epoch) || kept.len() >= kept_max {
-            return;
         }
-        if !kept.iter().any(|earlier| earlier.vote == vote.vote) {
-            kept.push(vote);
-        }
+        drop_if(known.is_some_and(|epoch| epoch > vote.vote.epoch), DropReason::Superseded)?;
+        drop_if(kept.len() >= kept_max, DropReason::FutureRegency)?;
+        drop_if(kept.iter().any(|earlier| earlier.vote == vote.vote), DropReason::Duplicate)?;
+        kept.push(vote);
+        Ok(())
     }
 
     /// The votes of the regency just entered are counted; those of earlier ones are forgotten.

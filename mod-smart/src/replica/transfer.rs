@@ -11,6 +11,7 @@ mod incoming;
 use bytes::Bytes;
 
 use self::incoming::{Checked, Incoming};
+use super::dropped::{DropReason, Handled, drop_if};
 use super::{Replica, report, send};
 use crate::action::{Action, MisbehaviourKind};
 use crate::checkpoint::{Manifest, StableCheckpoint, split_state};
@@ -61,18 +62,18 @@ impl Replica {
         checkpoint: StableCheckpoint,
         manifest: Manifest,
         actions: &mut Vec<Action>,
-    ) {
+    ) -> Handled {
         let running = self.transfer.incoming.as_mut();
         // A helper that announces a newer state no longer has the requested one.
         let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.is_gone(sender));
         let is_asked = has_gone || self.catch_up.has_asked(sender);
-        if !is_asked || checkpoint.instance() <= self.delivered || self.is_installing() {
-            return;
-        }
+        drop_if(!is_asked, DropReason::Unsolicited)?;
+        drop_if(checkpoint.instance() <= self.delivered, DropReason::Delivered)?;
+        drop_if(self.is_installing(), DropReason::Installing)?;
         let chunk_timeout = self.limits.fetch_interval * CHUNK_TIMEOUT_INTERVALS;
         match self.transfer.incoming.as_mut() {
             Some(running) if checkpoint.instance() == running.instance() => running.trust_again(sender),
-            Some(running) if checkpoint.instance() < running.instance() => return,
+            Some(running) if checkpoint.instance() < running.instance() => return Err(DropReason::Superseded),
             Some(running) if running.is_progressing(now) => {}
             _ => {
                 let earlier = self.transfer.incoming.take();
@@ -84,6 +85,7 @@ impl Replica {
         }
         self.ask_for_chunks(now, actions);
         self.install_when_complete(actions);
+        Ok(())
     }
 
     /// Sends a chunk, or announces the state that replaced it. Rate-limited for each peer, because a reply costs more
@@ -94,16 +96,16 @@ impl Replica {
         sender: ReplicaId,
         (instance, index): (InstanceId, u32),
         actions: &mut Vec<Action>,
-    ) {
+    ) -> Handled {
         let interval = self.limits.fetch_interval;
         let peer = self.peers.entry(sender).or_default();
-        if sender == self.me || !peer.chunks.take_one(now, interval, CHUNKS_SERVED_MAX as usize) {
-            return;
-        }
+        drop_if(sender == self.me, DropReason::OwnMessage)?;
+        drop_if(!peer.chunks.take_one(now, interval, CHUNKS_SERVED_MAX as usize), DropReason::RateLimited)?;
         if self.checkpoints.has_chunk(instance, index) {
             actions.push(Action::SendChunk { to: sender, instance, index });
+            Ok(())
         } else {
-            self.give_stable(now, sender, instance.next(), actions);
+            self.give_stable(now, sender, instance.next(), actions)
         }
     }
 
@@ -114,17 +116,19 @@ impl Replica {
         (instance, index): (InstanceId, u32),
         chunk: Bytes,
         actions: &mut Vec<Action>,
-    ) {
-        let Some(incoming) = self.transfer.incoming.as_mut().filter(|incoming| incoming.instance() == instance) else {
-            return;
+    ) -> Handled {
+        let incoming = self.transfer.incoming.as_mut().filter(|incoming| incoming.instance() == instance);
+        let handled = match incoming.ok_or(DropReason::Unsolicited)?.take(now, sender, index, chunk) {
+            Checked::Unasked => return Err(DropReason::Unsolicited),
+            Checked::Wrong => {
+                report(sender, MisbehaviourKind::LyingHelper, actions);
+                Err(DropReason::Invalid)
+            }
+            Checked::Right => Ok(()),
         };
-        match incoming.take(now, sender, index, chunk) {
-            Checked::Unasked => return,
-            Checked::Wrong => report(sender, MisbehaviourKind::LyingHelper, actions),
-            Checked::Right => {}
-        }
         self.ask_for_chunks(now, actions);
         self.install_when_complete(actions);
+        handled
     }
 
     pub(super) fn transfer_when_due(&mut self, now: Time, actions: &mut Vec<Action>) {

@@ -3,6 +3,7 @@
 
 mod checkpoints;
 mod crash_only;
+mod dropped;
 mod founding;
 mod hand_over;
 #[path = "../kit/mod.rs"]

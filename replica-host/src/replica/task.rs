@@ -6,13 +6,14 @@
 use std::time::{Instant, SystemTime};
 
 use mod_smart::replica::StopReason;
-use mod_smart::{Action, Event, InstanceId, Regency, Replica, ReplicaId, Request, Sealed};
+use mod_smart::{Action, Dropped, Event, InstanceId, Regency, Replica, ReplicaId, Request, Sealed, Time};
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
 use crate::replica::actions::{name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
+use crate::replica::drop_pace::DropPace;
 use crate::replica::own_votes::VoteGuard;
 
 /// A replica's state, for status displays.
@@ -120,6 +121,7 @@ pub(crate) async fn run<F: From<HostFault>>(
 ) {
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
+    let mut drops = DropPace::default();
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
     loop {
@@ -140,11 +142,11 @@ pub(crate) async fn run<F: From<HostFault>>(
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
         outbox.vote_guard.retreat.hear(&event);
-        replica.handle(clock.now(), event, &mut actions);
+        handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
             outbox.vote_guard.retreat.hear(&event);
-            replica.handle(clock.now(), event, &mut actions);
+            handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         }
         // A sender that keeps the inbox full must not suppress the leader timeout.
         if clock.now() >= replica.deadline() {
@@ -182,6 +184,17 @@ pub(crate) async fn run<F: From<HostFault>>(
             };
             std::mem::replace(known, current) != current
         });
+    }
+}
+
+/// Gives the replica an event, and logs a message that it drops.
+fn handle(replica: &mut Replica, now: Time, event: Event, drops: &mut DropPace, actions: &mut Vec<Action>) {
+    replica.handle(now, event, actions);
+    if let Some(dropped @ Dropped { sender, kind, reason, .. }) = replica.dropped()
+        && let Some(total) = drops.note(now, dropped)
+    {
+        let (regency, delivered) = (replica.regency(), replica.delivered());
+        tracing::debug!(%sender, kind, reason = reason.to_string(), total, %regency, %delivered, "dropped a message");
     }
 }
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use frontend_client::finality::Finality;
-use mod_smart::{Action, Client, Decision, Event, InstanceId, Message, Recipients, ReplicaId, Sealed, Tentative};
+use mod_smart::{
+    Action, Client, Decision, Dropped, Event, InstanceId, Message, Recipients, ReplicaId, Sealed, Tentative,
+};
 use replica_host::checkpoint::Checkpoint;
 use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::decision_budget::DecisionBudget;
@@ -41,6 +43,9 @@ impl World {
             let Some(event) = process.own.pop_front() else { break };
             let mut actions = Vec::new();
             process.replica.handle(process.clock(self.now), event, &mut actions);
+            if let Some(Dropped { sender, kind, reason, .. }) = process.replica.dropped() {
+                self.trace.say(self.now, || format!("{place} drops {kind} of {sender}: {reason}"));
+            }
             name_open_sessions(|client| process.replica.lowest_session(client), &mut actions);
             let room = usize::from(process.own_requests.has_room());
             let orphans = process.replica.take_orphans(room);

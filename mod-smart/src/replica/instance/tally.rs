@@ -16,8 +16,10 @@ pub(crate) struct Tally {
 /// What a vote did to a tally.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
-    /// The vote is a duplicate, or the threshold is not reached yet, or it was reached before.
+    /// The threshold is not reached yet, or it was reached before.
     Waiting,
+    /// The same vote was counted before.
+    Duplicate,
     /// This vote reaches the threshold for its digest.
     Reached,
     /// The voter voted for another digest before; the first vote counts.
@@ -27,7 +29,7 @@ pub(crate) enum Counted {
 impl Tally {
     pub(crate) fn count(&mut self, vote: SignedVote, is_enough: impl Fn(Voters) -> bool) -> Counted {
         if let Some(earlier) = self.votes.get(&vote.voter) {
-            return if earlier.vote == vote.vote { Counted::Waiting } else { Counted::Double };
+            return if earlier.vote == vote.vote { Counted::Duplicate } else { Counted::Double };
         }
         self.votes.insert(vote.voter, vote);
         if self.reached || !is_enough(self.voters(vote.vote.digest)) {
@@ -74,7 +76,7 @@ mod tests {
         let is_quorum = |voters| view.is_quorum(voters);
         let mut tally = Tally::default();
         assert_eq!(tally.count(vote(0, 1), is_quorum), Counted::Waiting);
-        assert_eq!(tally.count(vote(0, 1), is_quorum), Counted::Waiting);
+        assert_eq!(tally.count(vote(0, 1), is_quorum), Counted::Duplicate);
         assert_eq!(tally.count(vote(1, 1), is_quorum), Counted::Waiting);
         assert_eq!(tally.count(vote(2, 2), is_quorum), Counted::Waiting);
         assert_eq!(tally.count(vote(2, 1), is_quorum), Counted::Double);
