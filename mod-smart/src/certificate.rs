@@ -2,9 +2,8 @@
 //!
 //! There are two: the WRITE certificate and the proof of a decision (*External Provability*, thesis 3.5.2).
 
-use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Digest, Epoch, GroupId, InstanceId, ReplicaId};
-use crate::quorum::{REPLICAS_MAX, View, Voters};
+use crate::quorum::{View, Voters};
 use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 
 /// The two votes of VP-Consensus.
@@ -54,25 +53,6 @@ impl Vote {
         };
         domain.preimage(group, &[&self.instance.0.to_be_bytes(), &self.epoch.0.to_be_bytes(), &self.digest.0])
     }
-
-    pub(crate) fn encode(self, writer: &mut Writer) {
-        writer.u8(match self.kind {
-            VoteKind::Write => 0,
-            VoteKind::Accept => 1,
-        });
-        writer.u64(self.instance.0);
-        writer.u64(self.epoch.0);
-        writer.raw(&self.digest.0);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let kind = match reader.u8()? {
-            0 => VoteKind::Write,
-            1 => VoteKind::Accept,
-            tag => return Err(CodecError::Tag(tag)),
-        };
-        Ok(Self { kind, instance: reader.instance()?, epoch: reader.epoch()?, digest: reader.digest()? })
-    }
 }
 
 impl SignedVote {
@@ -94,19 +74,19 @@ impl SignedVote {
 /// A quorum of WRITEs for one (instance, epoch, digest). Binds the instance in every later regency. In crash-only mode
 /// it holds no votes, because the replica that presents it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WriteCertificate(Votes);
+pub struct WriteCertificate(pub(crate) Votes);
 
 /// A quorum of ACCEPTs for one (instance, epoch, digest): the batch is decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof(Votes);
+pub struct Proof(pub(crate) Votes);
 
 /// Equal votes of distinct replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Votes {
-    instance: InstanceId,
-    epoch: Epoch,
-    digest: Digest,
-    signatures: Vec<(ReplicaId, Signature)>,
+pub(crate) struct Votes {
+    pub(crate) instance: InstanceId,
+    pub(crate) epoch: Epoch,
+    pub(crate) digest: Digest,
+    pub(crate) signatures: Vec<(ReplicaId, Signature)>,
 }
 
 impl Votes {
@@ -129,23 +109,6 @@ impl Votes {
             VoteKind::Accept => view.is_quorum(voters),
         };
         if is_enough { Ok(()) } else { Err(Reject::Certificate) }
-    }
-
-    fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.instance.0);
-        writer.u64(self.epoch.0);
-        writer.raw(&self.digest.0);
-        writer.count(self.signatures.len());
-        for (voter, signature) in &self.signatures {
-            writer.u16(voter.0);
-            writer.raw(&signature.0);
-        }
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let (instance, epoch, digest) = (reader.instance()?, reader.epoch()?, reader.digest()?);
-        let signatures = reader.list(REPLICAS_MAX, 66, |reader| Ok((reader.replica()?, Signature(reader.array()?))))?;
-        Ok(Self { instance, epoch, digest, signatures })
     }
 }
 
@@ -188,14 +151,6 @@ macro_rules! certificate {
             /// A wrong signature, a voter that is no member, or too little weight.
             pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
                 self.0.verify($kind, view, keyring)
-            }
-
-            pub(crate) fn encode(&self, writer: &mut Writer) {
-                self.0.encode(writer);
-            }
-
-            pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-                Ok(Self(Votes::decode(reader)?))
             }
         }
     };

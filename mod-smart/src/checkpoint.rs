@@ -7,10 +7,10 @@
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec::{CodecError, Reader, Wire, Writer};
 use crate::id::{Digest, GroupId, InstanceId, ReplicaId};
 use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
-use crate::quorum::{REPLICAS_MAX, View, Voters};
+use crate::quorum::{View, Voters};
 use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 
 /// A replica's claim that its state after an instance has this digest.
@@ -43,15 +43,6 @@ impl CheckpointVote {
     fn preimage(self, group: GroupId) -> Vec<u8> {
         Domain::Checkpoint.preimage(group, &[&self.instance.0.to_be_bytes(), &self.digest.0])
     }
-
-    pub(crate) fn encode(self, writer: &mut Writer) {
-        writer.u64(self.instance.0);
-        writer.raw(&self.digest.0);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        Ok(Self { instance: reader.instance()?, digest: reader.digest()? })
-    }
 }
 
 impl SignedCheckpoint {
@@ -68,24 +59,13 @@ impl SignedCheckpoint {
         }
         Ok(())
     }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        self.vote.encode(writer);
-        writer.u16(self.voter.0);
-        writer.raw(&self.signature.0);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let vote = CheckpointVote::decode(reader)?;
-        Ok(Self { vote, voter: reader.replica()?, signature: Signature(reader.array()?) })
-    }
 }
 
 /// A quorum of equal checkpoint votes. It proves the state after the instance to any replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StableCheckpoint {
-    vote: CheckpointVote,
-    signatures: Vec<(ReplicaId, Signature)>,
+    pub(crate) vote: CheckpointVote,
+    pub(crate) signatures: Vec<(ReplicaId, Signature)>,
 }
 
 impl StableCheckpoint {
@@ -122,12 +102,7 @@ impl StableCheckpoint {
 
     /// Appends the encoding of the certificate.
     pub fn encode(&self, writer: &mut Writer) {
-        self.vote.encode(writer);
-        writer.count(self.signatures.len());
-        for (voter, signature) in &self.signatures {
-            writer.u16(voter.0);
-            writer.raw(&signature.0);
-        }
+        self.write(writer);
     }
 
     /// Decodes a certificate without verifying it.
@@ -135,17 +110,15 @@ impl StableCheckpoint {
     /// # Errors
     /// The bytes are not a certificate.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let vote = CheckpointVote::decode(reader)?;
-        let signatures = reader.list(REPLICAS_MAX, 66, |reader| Ok((reader.replica()?, Signature(reader.array()?))))?;
-        Ok(Self { vote, signatures })
+        Self::read(reader)
     }
 }
 
 /// The size of a state and the digests of its chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    bytes_total: u64,
-    chunks: Vec<Digest>,
+    pub(crate) bytes_total: u64,
+    pub(crate) chunks: Vec<Digest>,
 }
 
 impl Manifest {
@@ -189,18 +162,6 @@ impl Manifest {
     #[must_use]
     pub fn has(&self, index: u32, chunk: &[u8]) -> bool {
         self.chunk(index).is_some_and(|expected| expected == digest_of_chunk(chunk))
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.bytes_total);
-        writer.count(self.chunks.len());
-        for chunk in &self.chunks {
-            writer.raw(&chunk.0);
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        Ok(Self { bytes_total: reader.u64()?, chunks: reader.list(STATE_CHUNKS_MAX, 32, Reader::digest)? })
     }
 }
 

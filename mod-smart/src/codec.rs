@@ -3,10 +3,15 @@
 //! Numbers are fixed-width and big-endian; byte strings have a length prefix. One value has one encoding, and a decoder
 //! consumes its whole input, so equal bytes mean equal values. Every length is checked against the remaining input
 //! before anything is allocated: a decoder never allocates more than a small multiple of its input.
+//!
+//! `codec/table.rs` lists the tags, fields and bounds of every message and record.
+
+mod table;
+mod wire;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::id::{Client, Digest, Epoch, FrontendId, InstanceId, Regency, ReplicaId, RequestId, Sequence, SessionId};
+pub(crate) use self::wire::Wire;
 
 /// Why bytes are not a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +31,21 @@ pub enum CodecError {
     /// The members of a set are not in ascending order, each once.
     #[error("a set out of order")]
     Order,
+}
+
+/// The bytes of a value, of which `capacity` are preallocated.
+pub(crate) fn encode(value: &impl Wire, capacity: usize) -> Bytes {
+    let mut writer = Writer::with_capacity(capacity);
+    value.write(&mut writer);
+    writer.finish()
+}
+
+/// The value that takes all these bytes.
+pub(crate) fn decode<T: Wire>(bytes: Bytes) -> Result<T, CodecError> {
+    let mut reader = Reader::new(bytes);
+    let value = T::read(&mut reader)?;
+    reader.finish()?;
+    Ok(value)
 }
 
 /// Takes values from the front of a byte string without copying the parts.
@@ -147,41 +167,6 @@ impl Reader {
         }
         (0..count).map(|_| member(self)).collect()
     }
-
-    pub(crate) fn replica(&mut self) -> Result<ReplicaId, CodecError> {
-        Ok(ReplicaId(self.u16()?))
-    }
-
-    pub(crate) fn instance(&mut self) -> Result<InstanceId, CodecError> {
-        Ok(InstanceId(self.u64()?))
-    }
-
-    pub(crate) fn epoch(&mut self) -> Result<Epoch, CodecError> {
-        Ok(Epoch(self.u64()?))
-    }
-
-    pub(crate) fn regency(&mut self) -> Result<Regency, CodecError> {
-        Ok(Regency(self.u64()?))
-    }
-
-    pub(crate) fn digest(&mut self) -> Result<Digest, CodecError> {
-        Ok(Digest(self.array()?))
-    }
-
-    pub(crate) fn client(&mut self) -> Result<Client, CodecError> {
-        match self.u8()? {
-            0 => Ok(Client::Replica(self.replica()?)),
-            1 => Ok(Client::Frontend(FrontendId(self.array()?))),
-            tag => Err(CodecError::Tag(tag)),
-        }
-    }
-
-    pub(crate) fn request_id(&mut self) -> Result<RequestId, CodecError> {
-        let client = self.client()?;
-        let session = SessionId(self.u64()?);
-        let sequence = Sequence(self.u64()?);
-        Ok(RequestId { client, session, sequence })
-    }
 }
 
 /// Appends values to a growing byte string. The counterpart of [`Reader`], method by method.
@@ -206,6 +191,11 @@ impl Writer {
     /// Appends one byte.
     pub fn u8(&mut self, value: u8) {
         self.bytes.put_u8(value);
+    }
+
+    /// Appends 0 or 1.
+    pub fn bool(&mut self, value: bool) {
+        self.u8(value.into());
     }
 
     /// Appends a big-endian `u16`.
@@ -243,25 +233,6 @@ impl Writer {
         assert!(u32::try_from(count).is_ok(), "a list above 2^32 members");
         self.u32(count as u32);
     }
-
-    pub(crate) fn client(&mut self, client: Client) {
-        match client {
-            Client::Replica(id) => {
-                self.u8(0);
-                self.u16(id.0);
-            }
-            Client::Frontend(id) => {
-                self.u8(1);
-                self.raw(&id.0);
-            }
-        }
-    }
-
-    pub(crate) fn request_id(&mut self, id: RequestId) {
-        self.client(id.client);
-        self.u64(id.session.0);
-        self.u64(id.sequence.0);
-    }
 }
 
 #[cfg(test)]
@@ -274,7 +245,7 @@ mod tests {
         let mut reader = Reader::new(Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 1]));
         assert_eq!(reader.bytes(), Err(CodecError::Truncated));
         let mut reader = Reader::new(Bytes::from_static(&[0, 0xff, 0xff, 0xff, 1]));
-        assert_eq!(reader.list(usize::MAX, 32, Reader::digest), Err(CodecError::Truncated));
+        assert_eq!(reader.list(usize::MAX, 32, Reader::array::<32>), Err(CodecError::Truncated));
     }
 
     #[test]

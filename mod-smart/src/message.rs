@@ -1,4 +1,4 @@
-//! The messages between replicas, with their encoding.
+//! The messages between replicas.
 //!
 //! Votes, STOPDATA and checkpoint votes are signed, because third parties must be able to verify sets of them. All
 //! other messages matter only to their receiver, so the authenticated link is enough.
@@ -7,12 +7,11 @@ use bytes::Bytes;
 
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
 use crate::checkpoint::{Manifest, SignedCheckpoint, StableCheckpoint};
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec;
 use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId, RequestId};
-use crate::limits::{BATCH_REQUESTS_MAX, DECISIONS_PER_MESSAGE_MAX, STATE_CHUNK_BYTES};
 use crate::quorum::View;
 use crate::request::Request;
-use crate::seal::{Keyring, Reject, Seal, Sealed, Signature};
+use crate::seal::{Keyring, Reject, Seal, Sealed};
 use crate::synchronization::{Evidence, SignedStopData, Sync};
 
 /// A message between replicas.
@@ -93,16 +92,6 @@ impl Propose {
     pub fn digest(&self) -> Digest {
         Digest::of_batch(&self.requests)
     }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.instance.0);
-        writer.u64(self.epoch.0);
-        encode_digests(writer, &self.requests);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        Ok(Self { instance: reader.instance()?, epoch: reader.epoch()?, requests: decode_digests(reader)? })
-    }
 }
 
 /// STATUS: a replica's progress. Sent on connection and periodically, because links lose messages.
@@ -124,29 +113,6 @@ pub struct Status {
     pub accept_time: u64,
     /// The newest checkpoint that it knows to be stable.
     pub stable: InstanceId,
-}
-
-impl Status {
-    fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.regency.0);
-        writer.u64(self.delivered.0);
-        let flags = [self.is_proposed, self.is_synced, self.is_silent];
-        writer.u8(flags.iter().enumerate().map(|(bit, flag)| u8::from(*flag) << bit).sum());
-        writer.u64(self.wants.0);
-        writer.u64(self.accept_time);
-        writer.u64(self.stable.0);
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let (regency, delivered) = (reader.regency()?, reader.instance()?);
-        let flags = reader.u8()?;
-        if flags >= 8 {
-            return Err(CodecError::Tag(flags));
-        }
-        let [is_proposed, is_synced, is_silent] = [0, 1, 2].map(|bit| flags & (1 << bit) != 0);
-        let (wants, accept_time, stable) = (reader.regency()?, reader.u64()?, reader.instance()?);
-        Ok(Self { regency, delivered, is_proposed, is_synced, wants, is_silent, accept_time, stable })
-    }
 }
 
 /// A decided batch as it is sent during catch-up.
@@ -189,102 +155,7 @@ impl Message {
     /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::with_capacity(160);
-        match self {
-            Self::Propose(propose) => {
-                writer.u8(1);
-                propose.encode(&mut writer);
-            }
-            Self::Vote(signed) => {
-                writer.u8(2);
-                signed.vote.encode(&mut writer);
-                writer.u16(signed.voter.0);
-                writer.raw(&signed.signature.0);
-            }
-            Self::Status(status) => {
-                writer.u8(3);
-                status.encode(&mut writer);
-            }
-            Self::FetchBodies(digests) => {
-                writer.u8(4);
-                encode_digests(&mut writer, digests);
-            }
-            Self::Bodies(requests) => {
-                writer.u8(5);
-                encode_requests(&mut writer, requests);
-            }
-            Self::Offer(requests) => {
-                writer.u8(8);
-                writer.count(requests.len());
-                for (id, digest) in requests {
-                    writer.request_id(*id);
-                    writer.raw(&digest.0);
-                }
-            }
-            Self::FetchDecisions(from) => {
-                writer.u8(6);
-                writer.u64(from.0);
-            }
-            Self::Decisions(decisions) => {
-                writer.u8(7);
-                writer.count(decisions.len());
-                for decision in decisions {
-                    decision.proof.encode(&mut writer);
-                    encode_requests(&mut writer, &decision.requests);
-                }
-            }
-            Self::Stop(regency) => {
-                writer.u8(9);
-                writer.u64(regency.0);
-            }
-            Self::StopData(signed) => {
-                writer.u8(10);
-                signed.encode(&mut writer);
-            }
-            Self::Sync(sync) => {
-                writer.u8(11);
-                sync.encode(&mut writer);
-            }
-            Self::FetchBatch(instance, digest) => {
-                writer.u8(12);
-                writer.u64(instance.0);
-                writer.raw(&digest.0);
-            }
-            Self::Batch(instance, requests) => {
-                writer.u8(13);
-                writer.u64(instance.0);
-                encode_digests(&mut writer, requests);
-            }
-            Self::Checkpoint(signed) => {
-                writer.u8(14);
-                signed.encode(&mut writer);
-            }
-            Self::Stable(checkpoint, manifest) => {
-                writer.u8(15);
-                checkpoint.encode(&mut writer);
-                manifest.encode(&mut writer);
-            }
-            Self::FetchChunk(instance, index) => {
-                writer.u8(16);
-                writer.u64(instance.0);
-                writer.u32(*index);
-            }
-            Self::Chunk(instance, index, chunk) => {
-                writer.u8(17);
-                writer.u64(instance.0);
-                writer.u32(*index);
-                writer.bytes(chunk);
-            }
-            Self::Probe(nonce) => {
-                writer.u8(18);
-                writer.u64(*nonce);
-            }
-            Self::ProbeReply(reply) => {
-                writer.u8(19);
-                reply.encode(&mut writer);
-            }
-        }
-        writer.finish()
+        codec::encode(self, 160)
     }
 
     /// Seals a message that a replica sends to itself, so that leader and followers share one code path.
@@ -305,7 +176,11 @@ impl Sealed<Message> {
         if !view.has(sender) {
             return Err(Reject::Sender);
         }
-        let message = decode(bytes.clone(), view, keyring)?;
+        let mut message = codec::decode(bytes.clone())?;
+        if let Message::Bodies(requests) = &mut message {
+            // The other bodies are still used: the sender may know a client that this replica does not.
+            requests.retain(|request| request.has_valid_seal(view.group(), keyring));
+        }
         check(&message, sender, view, keyring)?;
         Ok(Self::assemble(message, Seal::Link { sender }, bytes))
     }
@@ -320,76 +195,6 @@ impl Sealed<Message> {
     }
 }
 
-fn decode(bytes: Bytes, view: &View, keyring: &dyn Keyring) -> Result<Message, Reject> {
-    let mut reader = Reader::new(bytes);
-    let message = match reader.u8()? {
-        1 => Message::Propose(Propose::decode(&mut reader)?),
-        2 => {
-            let vote = Vote::decode(&mut reader)?;
-            Message::Vote(SignedVote { vote, voter: reader.replica()?, signature: Signature(reader.array()?) })
-        }
-        3 => Message::Status(Status::decode(&mut reader)?),
-        4 => Message::FetchBodies(decode_digests(&mut reader)?),
-        5 => {
-            let bodies = reader.list(BATCH_REQUESTS_MAX, 4, Reader::bytes)?;
-            Message::Bodies(open_bodies(bodies, view, keyring)?)
-        }
-        6 => Message::FetchDecisions(reader.instance()?),
-        7 => Message::Decisions(reader.list(DECISIONS_PER_MESSAGE_MAX, 60, decode_decision)?),
-        8 => {
-            Message::Offer(reader.list(BATCH_REQUESTS_MAX, 51, |reader| Ok((reader.request_id()?, reader.digest()?)))?)
-        }
-        tag @ 9..=13 => decode_synchronization(tag, &mut reader)?,
-        tag => decode_transfer(tag, &mut reader)?,
-    };
-    reader.finish()?;
-    Ok(message)
-}
-
-fn decode_synchronization(tag: u8, reader: &mut Reader) -> Result<Message, CodecError> {
-    Ok(match tag {
-        9 => Message::Stop(reader.regency()?),
-        10 => Message::StopData(SignedStopData::decode(reader)?),
-        11 => Message::Sync(Sync::decode(reader)?),
-        12 => Message::FetchBatch(reader.instance()?, reader.digest()?),
-        13 => Message::Batch(reader.instance()?, decode_digests(reader)?),
-        tag => return Err(CodecError::Tag(tag)),
-    })
-}
-
-fn decode_transfer(tag: u8, reader: &mut Reader) -> Result<Message, CodecError> {
-    Ok(match tag {
-        14 => Message::Checkpoint(SignedCheckpoint::decode(reader)?),
-        15 => Message::Stable(StableCheckpoint::decode(reader)?, Manifest::decode(reader)?),
-        16 => Message::FetchChunk(reader.instance()?, reader.u32()?),
-        17 => {
-            let (instance, index, chunk) = (reader.instance()?, reader.u32()?, reader.bytes()?);
-            if chunk.len() > STATE_CHUNK_BYTES {
-                return Err(CodecError::Count(chunk.len() as u64));
-            }
-            Message::Chunk(instance, index, chunk)
-        }
-        18 => Message::Probe(reader.u64()?),
-        19 => Message::ProbeReply(ProbeReply::decode(reader)?),
-        tag => return Err(CodecError::Tag(tag)),
-    })
-}
-
-/// Skips a body whose client is unknown here or whose seal is invalid: the sender may know a client that this replica
-/// does not.
-fn open_bodies(bodies: Vec<Bytes>, view: &View, keyring: &dyn Keyring) -> Result<Vec<Sealed<Request>>, Reject> {
-    let opened = bodies.into_iter().map(|bytes| Sealed::<Request>::open(bytes, view.group(), keyring));
-    opened.filter(|opened| !matches!(opened, Err(Reject::Signature))).collect()
-}
-
-/// The proof covers the digests, so the clients' seals need no second check.
-fn decode_decision(reader: &mut Reader) -> Result<DecidedBatch, CodecError> {
-    let proof = Proof::decode(reader)?;
-    let bodies = reader.list(BATCH_REQUESTS_MAX, 4, Reader::bytes)?;
-    let requests = bodies.into_iter().map(Sealed::<Request>::trusted).collect::<Result<_, _>>()?;
-    Ok(DecidedBatch { proof, requests })
-}
-
 fn check(message: &Message, sender: ReplicaId, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
     match message {
         Message::Vote(signed) if signed.voter != sender => Err(Reject::Sender),
@@ -402,29 +207,8 @@ fn check(message: &Message, sender: ReplicaId, view: &View, keyring: &dyn Keyrin
         Message::Checkpoint(signed) => signed.verify(view, keyring),
         Message::Stable(checkpoint, manifest) if checkpoint.digest() != manifest.digest() => Err(Reject::Certificate),
         Message::Stable(checkpoint, _) => checkpoint.verify(view, keyring),
-        Message::ProbeReply(reply) => reply.verify(view, keyring),
+        Message::ProbeReply(reply) => reply.delivered.verify(view, keyring),
         _ => Ok(()),
-    }
-}
-
-impl ProbeReply {
-    fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
-        self.delivered.verify(view, keyring)
-    }
-
-    fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.nonce);
-        writer.u8(u8::from(self.is_pristine));
-        writer.u8(u8::from(self.is_stranger));
-        self.delivered.encode(writer);
-        writer.u64(self.wants.0);
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let nonce = reader.u64()?;
-        let (is_pristine, is_stranger) = (reader.bool()?, reader.bool()?);
-        let delivered = Evidence::decode(reader)?;
-        Ok(Self { nonce, is_pristine, is_stranger, delivered, wants: reader.regency()? })
     }
 }
 
@@ -439,23 +223,5 @@ impl DecidedBatch {
             return Err(Reject::Decision);
         }
         self.proof.verify(view, keyring)
-    }
-}
-
-fn encode_digests(writer: &mut Writer, digests: &[Digest]) {
-    writer.count(digests.len());
-    for digest in digests {
-        writer.raw(&digest.0);
-    }
-}
-
-pub(crate) fn decode_digests(reader: &mut Reader) -> Result<Vec<Digest>, CodecError> {
-    reader.list(BATCH_REQUESTS_MAX, 32, Reader::digest)
-}
-
-fn encode_requests(writer: &mut Writer, requests: &[Sealed<Request>]) {
-    writer.count(requests.len());
-    for request in requests {
-        writer.bytes(request.bytes());
     }
 }

@@ -1,12 +1,12 @@
-//! The records of a replica's journal (write-ahead log), with their encoding.
+//! The records of a replica's journal (write-ahead log).
 
 use bytes::Bytes;
 
 use crate::certificate::{Proof, Vote, WriteCertificate};
 use crate::checkpoint::{CheckpointVote, StableCheckpoint};
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec::{self, CodecError};
 use crate::id::{Digest, InstanceId, Regency, ReplicaId};
-use crate::message::{Propose, decode_digests};
+use crate::message::Propose;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::synchronization::Sync;
@@ -77,69 +77,8 @@ impl Record {
     /// The bytes of this record.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::with_capacity(256);
-        match self {
-            Self::Body(request) => {
-                writer = Writer::with_capacity(request.bytes().len() + 1);
-                writer.u8(1);
-                writer.raw(request.bytes());
-            }
-            Self::Proposed(propose) => {
-                writer.u8(2);
-                propose.encode(&mut writer);
-            }
-            Self::Voted(vote) => {
-                writer.u8(3);
-                vote.encode(&mut writer);
-            }
-            Self::Certified(certificate) => {
-                writer.u8(4);
-                certificate.encode(&mut writer);
-            }
-            Self::Decided(decided) => {
-                writer.u8(5);
-                decided.proof.encode(&mut writer);
-                writer.count(decided.requests.len());
-                for digest in &decided.requests {
-                    writer.raw(&digest.0);
-                }
-            }
-            Self::Stopped(regency) => {
-                writer.u8(6);
-                writer.u64(regency.0);
-            }
-            Self::Entered(regency) => {
-                writer.u8(7);
-                writer.u64(regency.0);
-            }
-            Self::Synced(sync) => {
-                writer.u8(8);
-                sync.encode(&mut writer);
-            }
-            Self::Checkpointed(vote) => {
-                writer.u8(9);
-                vote.encode(&mut writer);
-            }
-            Self::Stable(checkpoint) => {
-                writer.u8(10);
-                checkpoint.encode(&mut writer);
-            }
-            Self::Mark(instance) => {
-                writer.u8(11);
-                writer.u64(instance.0);
-            }
-            Self::Silent(silence) => {
-                writer.u8(12);
-                silence.encode(&mut writer);
-            }
-            Self::Readmitted => writer.u8(13),
-            Self::Answered(replica, nonce) => {
-                writer.u8(14);
-                writer.u16(replica.0);
-                writer.u64(*nonce);
-            }
-        }
-        writer.finish()
+        let capacity = if let Self::Body(request) = self { request.bytes().len() + 1 } else { 256 };
+        codec::encode(self, capacity)
     }
 
     /// The same encoding in two consecutive parts, so that a request body is not copied.
@@ -156,49 +95,6 @@ impl Record {
     /// # Errors
     /// The bytes are not a record.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
-        let mut reader = Reader::new(bytes.clone());
-        let record = match reader.u8()? {
-            1 => return Ok(Self::Body(Sealed::<Request>::trusted(bytes.slice(1..))?)),
-            2 => Self::Proposed(Propose::decode(&mut reader)?),
-            3 => Self::Voted(Vote::decode(&mut reader)?),
-            4 => Self::Certified(WriteCertificate::decode(&mut reader)?),
-            5 => {
-                let proof = Proof::decode(&mut reader)?;
-                Self::Decided(Decided { proof, requests: decode_digests(&mut reader)? })
-            }
-            6 => Self::Stopped(reader.regency()?),
-            7 => Self::Entered(reader.regency()?),
-            8 => Self::Synced(Sync::decode(&mut reader)?),
-            9 => Self::Checkpointed(CheckpointVote::decode(&mut reader)?),
-            10 => Self::Stable(StableCheckpoint::decode(&mut reader)?),
-            11 => Self::Mark(reader.instance()?),
-            12 => Self::Silent(Silence::decode(&mut reader)?),
-            13 => Self::Readmitted,
-            14 => Self::Answered(reader.replica()?, reader.u64()?),
-            tag => return Err(CodecError::Tag(tag)),
-        };
-        reader.finish()?;
-        Ok(record)
-    }
-}
-
-impl Silence {
-    fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.nonce);
-        writer.u8(u8::from(self.until.is_some()));
-        if let Some(until) = self.until {
-            writer.u64(until.delivered.0);
-            writer.u64(until.regency.0);
-        }
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let nonce = reader.u64()?;
-        let until = if reader.bool()? {
-            Some(Until { delivered: reader.instance()?, regency: reader.regency()? })
-        } else {
-            None
-        };
-        Ok(Self { nonce, until })
+        codec::decode(bytes)
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec::{self, CodecError, Reader, Wire, Writer};
 use crate::id::{Digest, GroupId, RequestId};
 use crate::seal::{Domain, Keyring, Reject, Seal, Sealed, Signature, Signer};
 
@@ -20,11 +20,9 @@ impl Request {
     /// Identifies id and body together. Two bodies under one id have two digests.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let mut writer = Writer::with_capacity(64);
-        writer.request_id(self.id);
         let mut hash = Sha256::new();
         hash.update(b"mod-smart request 1");
-        hash.update(writer.finish());
+        hash.update(codec::encode(&self.id, 64));
         hash.update(&self.body);
         Digest(hash.finalize().into())
     }
@@ -35,8 +33,7 @@ impl Request {
         let digest = self.digest();
         let signature = signer.sign(&preimage(group, digest));
         let mut writer = Writer::with_capacity(self.body.len() + 128);
-        writer.request_id(self.id);
-        writer.raw(&signature.0);
+        (self.id, signature).write(&mut writer);
         writer.bytes(&self.body);
         Sealed::assemble(self, Seal::Request { digest }, writer.finish())
     }
@@ -67,6 +64,12 @@ impl Sealed<Request> {
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
     }
 
+    /// Verifies the seal of a request that was decoded as [`Self::trusted`].
+    pub(crate) fn has_valid_seal(&self, group: GroupId, keyring: &dyn Keyring) -> bool {
+        let (client, preimage) = (self.value().id.client, preimage(group, self.digest()));
+        parse(self.bytes().clone()).is_ok_and(|(_, signature)| keyring.verify_client(client, &preimage, &signature))
+    }
+
     /// The digest of the request, computed once.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -79,8 +82,7 @@ impl Sealed<Request> {
 
 fn parse(bytes: Bytes) -> Result<(Request, Signature), CodecError> {
     let mut reader = Reader::new(bytes);
-    let id = reader.request_id()?;
-    let signature = Signature(reader.array()?);
+    let (id, signature) = Wire::read(&mut reader)?;
     let body = reader.bytes()?;
     reader.finish()?;
     Ok((Request { id, body }, signature))

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec::{CodecError, Reader, Wire, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};
 
@@ -157,7 +157,7 @@ impl Sessions {
         writer.u64(self.floor.0);
         writer.count(self.clients.len());
         for (id, client) in &self.clients {
-            writer.client(*id);
+            id.write(&mut writer);
             writer.u64(client.ended.0);
             writer.u64(client.active.0);
             writer.count(client.open.len());
@@ -181,7 +181,7 @@ impl Sessions {
     pub fn decode(bytes: Bytes, width: u64) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let floor = SessionId(reader.u64()?);
-        let clients = reader.list(CLIENTS_MAX, 20, |reader| Ok((reader.client()?, decode_client(reader)?)))?;
+        let clients = reader.list(CLIENTS_MAX, 20, |reader| Ok((Client::read(reader)?, decode_client(reader)?)))?;
         reader.finish()?;
         ascending(clients.iter().map(|(client, _)| client))?;
         let activity = clients.iter().map(|(id, client)| (client.active, *id)).collect();
@@ -204,7 +204,7 @@ impl Window {
 
 fn decode_client(reader: &mut Reader) -> Result<ClientSessions, CodecError> {
     let ended = SessionId(reader.u64()?);
-    let active = reader.instance()?;
+    let active = InstanceId::read(reader)?;
     let open = reader.list(SESSIONS_MAX, 20, |reader| {
         let session = SessionId(reader.u64()?);
         let low = Sequence(reader.u64()?);

@@ -6,10 +6,10 @@
 
 use crate::certificate::{Proof, WriteCertificate};
 use crate::checkpoint::StableCheckpoint;
-use crate::codec::{CodecError, Reader, Writer};
+use crate::codec;
 use crate::id::{GroupId, InstanceId, Regency, ReplicaId};
 use crate::limits::INSTANCES_OPEN_MAX;
-use crate::quorum::{REPLICAS_MAX, View, Voters};
+use crate::quorum::{View, Voters};
 use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 
 /// Verifiable evidence that an instance was delivered.
@@ -46,29 +46,6 @@ impl Evidence {
             Self::Decision(proof) => proof.verify(view, keyring),
             Self::Checkpoint(checkpoint) => checkpoint.verify(view, keyring),
         }
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Start => writer.u8(0),
-            Self::Decision(proof) => {
-                writer.u8(1);
-                proof.encode(writer);
-            }
-            Self::Checkpoint(checkpoint) => {
-                writer.u8(2);
-                checkpoint.encode(writer);
-            }
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        Ok(match reader.u8()? {
-            0 => Self::Start,
-            1 => Self::Decision(Proof::decode(reader)?),
-            2 => Self::Checkpoint(StableCheckpoint::decode(reader)?),
-            tag => return Err(CodecError::Tag(tag)),
-        })
     }
 }
 
@@ -161,9 +138,7 @@ impl StopData {
     }
 
     fn preimage(&self, group: GroupId) -> Vec<u8> {
-        let mut writer = Writer::with_capacity(512);
-        self.encode(&mut writer);
-        Domain::StopData.preimage(group, &[&writer.finish()])
+        Domain::StopData.preimage(group, &[&codec::encode(self, 512)])
     }
 
     /// Verifies that epochs are below the regency, that instances are in order and within the widest window around the
@@ -188,34 +163,6 @@ impl StopData {
         }
         Ok(())
     }
-
-    fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.regency.0);
-        self.delivered.encode(writer);
-        writer.count(self.claims.len());
-        for claim in &self.claims {
-            match claim {
-                Claim::Written(certificate) => {
-                    writer.u8(1);
-                    certificate.encode(writer);
-                }
-                Claim::Decided(proof) => {
-                    writer.u8(2);
-                    proof.encode(writer);
-                }
-            }
-        }
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let (regency, delivered) = (reader.regency()?, Evidence::decode(reader)?);
-        let claims = reader.list(2 * INSTANCES_OPEN_MAX, 53, |reader| match reader.u8()? {
-            1 => Ok(Claim::Written(WriteCertificate::decode(reader)?)),
-            2 => Ok(Claim::Decided(Proof::decode(reader)?)),
-            tag => Err(CodecError::Tag(tag)),
-        })?;
-        Ok(Self { regency, delivered, claims })
-    }
 }
 
 impl SignedStopData {
@@ -231,17 +178,6 @@ impl SignedStopData {
             return Err(Reject::Signature);
         }
         self.data.verify(view, keyring)
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        self.data.encode(writer);
-        writer.u16(self.sender.0);
-        writer.raw(&self.signature.0);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let data = StopData::decode(reader)?;
-        Ok(Self { data, sender: reader.replica()?, signature: Signature(reader.array()?) })
     }
 }
 
@@ -275,19 +211,6 @@ impl Sync {
             collect.verify(view, keyring)?;
         }
         if view.is_all_correct(heard) { Ok(()) } else { Err(Reject::Certificate) }
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer) {
-        writer.u64(self.regency.0);
-        writer.count(self.collects.len());
-        for collect in &self.collects {
-            collect.encode(writer);
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
-        let regency = reader.regency()?;
-        Ok(Self { regency, collects: reader.list(REPLICAS_MAX, 79, SignedStopData::decode)? })
     }
 }
 

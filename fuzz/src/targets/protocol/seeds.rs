@@ -1,6 +1,6 @@
 //! A message and a record of every kind, written byte by byte: certificates can be collected by the core alone.
 //!
-//! The tags are those of `Message::encode` and `Record::encode`.
+//! The tags are those of `mod-smart/src/codec/table.rs`.
 
 use bytes::Bytes;
 use mod_smart::codec::Writer;
