@@ -5,7 +5,8 @@
 //! in the node, in the simulator and in tests. The program that feeds it events and performs its actions is its *host*.
 //!
 //! Source: Sousa, *Byzantine State Machine Replication for the Masses*, chapter 3 (algorithms 1 to 4) and appendix B
-//! (algorithms 5 and 6). Deviations and their reasons are listed in `PROTOCOL.md#deviations-from-the-thesis`.
+//! (algorithms 5 and 6). Deviations and their reasons are listed in
+//! `docs/internals/thesis.md#deviations-from-the-thesis`.
 //!
 //! The [glossary](#glossary) below (`GLOSSARY.md`) maps the terms of this crate to those of PBFT and Raft.
 //!
