@@ -85,6 +85,7 @@ const REPEAT_MAX: Duration = Duration::from_secs(64);
 mod tests {
     use super::*;
 
+    /// At a fixed pace, these commands alone would fill every batch of a slow leader.
     #[test]
     fn a_cut_that_stays_open_is_asked_for_ever_more_rarely() {
         let begun = Time(0).after(Duration::from_millis(100));

@@ -58,6 +58,7 @@ async fn nothing_acknowledged_is_lost_and_nothing_forks_when_blocks_leave_before
     print!("{}", killings(&KillingsPlan { rounds: 4, seed: SEED, load: LOAD, settings }).await.unwrap());
 }
 
+/// A collector whose blocks were fetched for it must give credit for the following ones, also while more arrive.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while_the_others_go_on() {
     let plan = AbsentPlan {

@@ -54,6 +54,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
 }
 
 /// The short form of the campaign `quiet`.
+/// A proposal that waits behind all clients' requests makes a correct leader look slow.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs two processors for itself: -- --ignored, or `campaign quiet`"]
 async fn no_regency_changes_under_half_load_while_another_program_takes_a_processor() {

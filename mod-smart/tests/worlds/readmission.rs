@@ -349,6 +349,7 @@ fn readmit(world: &mut World, wiped: u16, sequence: &mut u64) {
     assert!(!world.replica(wiped).is_silent(), "replica {wiped}");
 }
 
+/// Unless a replica fetches what it had acknowledged before it votes again, the next lost disk takes the last copy.
 #[test]
 fn what_was_promised_outlives_the_disks_that_held_it_if_they_are_lost_one_after_the_other() {
     // So patient that nobody offers a request because it waits.

@@ -258,6 +258,7 @@ mod tests {
         (signature.signature, signer)
     }
 
+    /// A second signature would wait behind all clients' requests, and a frontend that is behind would stay behind.
     #[tokio::test]
     async fn certified_blocks_are_pushed_with_the_signature_they_were_stored_with_however_much_is_to_be_checked() {
         let world = World::new();

@@ -116,6 +116,7 @@ const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 mod tests {
     use super::*;
 
+    /// An overloaded replica sees proposals late, and would blame a correct leader for that.
     #[test]
     fn the_clock_is_slow_while_checks_are_late_and_never_goes_back_nor_stands_still() {
         let pools = WorkPool::start("test", 1, 8).unwrap();
@@ -142,6 +143,7 @@ mod tests {
         assert!(clock.instant(due) > tokio::time::Instant::now(), "nobody spins until then");
     }
 
+    /// Otherwise a slow sync of the replica's own disk counts against its leader.
     #[test]
     fn the_clock_stands_still_while_the_disk_does_and_never_goes_back() {
         let clock = Clock::start();

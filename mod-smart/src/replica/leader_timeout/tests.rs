@@ -41,6 +41,7 @@ fn instances_until_slow(replica: &mut Replica, each: Duration) -> Option<u64> {
     })
 }
 
+/// A malicious leader can inflate the accept time by which its own pace is measured.
 #[test]
 fn a_leader_cannot_raise_its_own_limits_far() {
     assert_eq!(replica(0, millis(40)).timeout(), millis(640), "sixteen times what is measured");

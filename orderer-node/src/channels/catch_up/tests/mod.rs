@@ -223,6 +223,7 @@ async fn slow_sources_and_broken_connections_cost_time_and_nothing_else() {
     }
 }
 
+/// If new blocks had to be fetched too, a catch-up that is slower than the group would never end.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
     let world = World::new();
