@@ -28,8 +28,10 @@ pub const BATCHES_APART: Duration = Duration::from_millis(6);
 /// batchs grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
-/// How long a client waits for an acknowledgement before it is told that none came.
-pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a client waits for an acknowledgement before it is told that none came. A gateway waits 10 s for
+/// an orderer unless it is configured otherwise (docs/fabric-contract.md#gateway); validation and the way back take
+/// some of that.
+pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The first and the longest pause before an overloaded node is sent a request again.
 pub const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);

@@ -3,7 +3,7 @@
 //! The order of the checks and the texts are those of Fabric v3, since tools match on them:
 //!
 //! ```text
-//! readable, channel known        400
+//! readable, channel known        400; 503 if it should be served here
 //! CONFIG, ORDERER_TRANSACTION    400
 //! CONFIG_UPDATE                  crate::admission::config_update
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
@@ -32,8 +32,8 @@ use replica_host::stages::Stage;
 
 use crate::admission::authentication::Moment;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
-use crate::admission::order::Order;
-use crate::channels::{Channel, ChannelState, Channels};
+use crate::admission::order::{Order, SubmitError};
+use crate::channels::{Channel, ChannelState, Channels, Outage};
 
 /// An identity that signs for this process, shared by its tasks.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
@@ -79,6 +79,12 @@ impl Refusal {
     pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
         let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
         Self::new(status, format!("{prefix}{reject}"))
+    }
+}
+
+impl From<SubmitError> for Refusal {
+    fn from(error: SubmitError) -> Self {
+        Self::new(error.status(), error.to_string())
     }
 }
 
@@ -155,6 +161,9 @@ impl Validation {
         let header_type = Some(envelope.header_type());
         let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
         let contents = match &channel {
+            None if channels.is_expected(envelope.channel_id()) => {
+                Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
+            }
             None => Err(Refusal::new(Status::BadRequest, "channel does not exist")),
             Some(channel) => match lack.filter(|_| header_type != CONFIG_UPDATE) {
                 Some(lack) => Err(Refusal::new(Status::ServiceUnavailable, &*lack.reason)),
@@ -243,7 +252,18 @@ fn reject_without_signer() -> Refusal {
     Refusal::new(Status::ServiceUnavailable, info)
 }
 
+/// Anybody may get this answer, so it leaves the details to the operator's status report.
+fn reject_here(channel: &str, why: &str) -> Refusal {
+    Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
+}
+
 fn check_ready(channel: &Channel) -> Result<(), Refusal> {
+    if channel.has_outage(Outage::RejectedIdentity) {
+        return Err(reject_here(channel.id().as_str(), "the channel does not accept the identity of this node"));
+    }
+    if channel.has_outage(Outage::NoQuorum) {
+        return Err(reject_here(channel.id().as_str(), "no quorum of the consenters is in reach"));
+    }
     if channel.state() == ChannelState::Open {
         return Ok(());
     }

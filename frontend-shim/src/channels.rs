@@ -7,12 +7,13 @@
 mod config_difference;
 mod governed;
 mod level;
+mod outage;
 pub mod room;
 pub mod traffic;
 mod trust;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io, thread};
 
 use arc_swap::ArcSwap;
@@ -26,6 +27,8 @@ use tracing::{error, info};
 
 use self::governed::Governed;
 pub use self::level::ChannelLevel;
+pub use self::outage::Outage;
+use self::outage::Outages;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
@@ -47,6 +50,16 @@ struct Registry {
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     room: Room,
+    expected: OnceLock<Expected>,
+}
+
+/// Tells whether clients have reason to expect a channel here.
+struct Expected(Box<dyn Fn(&str) -> bool + Send + Sync>);
+
+impl fmt::Debug for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Expected")
+    }
 }
 
 /// A ledger that could not be made durable: the content of its disk is unknown.
@@ -66,6 +79,7 @@ pub struct Channel {
     sequence: watch::Sender<u64>,
     ledger: Arc<Ledger>,
     state: watch::Sender<ChannelState>,
+    outages: Outages,
     governed: Governed,
     level: ChannelLevel,
     tentative: TentativeBlocks,
@@ -153,6 +167,7 @@ impl Channels {
             config: ArcSwap::from_pointee(config),
             ledger,
             state: watch::Sender::new(ChannelState::Opening),
+            outages: Outages::default(),
             governed: Governed::default(),
             level: ChannelLevel::default(),
             tentative: TentativeBlocks::default(),
@@ -219,6 +234,18 @@ impl Channels {
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Arc<Channel>> {
         self.registry.by_id.load().get(name).cloned()
+    }
+
+    /// Sets the test for channels that clients have reason to expect here, such as one that could not be opened. While
+    /// such a channel is missing they get SERVICE_UNAVAILABLE, because they try no other orderer after a 4xx. Only the
+    /// first call counts.
+    pub fn set_expected(&self, is_expected: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        drop(self.registry.expected.set(Expected(Box::new(is_expected))));
+    }
+
+    /// See [`Channels::set_expected`].
+    pub(crate) fn is_expected(&self, name: &str) -> bool {
+        self.registry.expected.get().is_some_and(|Expected(is_expected)| is_expected(name))
     }
 
     /// All channels, in the order of their names.

@@ -7,6 +7,7 @@ pub mod frontend;
 mod inbox;
 mod node_handle;
 mod node_link;
+mod quorum_watch;
 mod reach;
 mod relay;
 pub mod router;

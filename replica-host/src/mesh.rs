@@ -149,6 +149,7 @@ impl Mesh {
             events,
             stop: stop.clone(),
             is_wanted: AtomicBool::new(false),
+            is_resting: AtomicBool::new(false),
         });
         for peer in shared.peers.values() {
             tokio::spawn(Stage::MeshSocket.follow(dialer::keep_dialling(Arc::clone(&shared), Arc::clone(peer))));
@@ -234,6 +235,11 @@ impl MeshHandle {
         self.shared.stop.clone().run_until_cancelled_owned(work)
     }
 
+    /// Records whether the group is out of work. Its members may be gone then, which is not worth a warning.
+    pub fn set_resting(&self, is_resting: bool) {
+        self.shared.is_resting.store(is_resting, Ordering::Relaxed);
+    }
+
     /// Notes a request for the group of a closed mesh. The acceptor does this for members.
     pub fn knock(&self) {
         self.shared.is_wanted.store(true, Ordering::Relaxed);
@@ -262,6 +268,8 @@ struct Shared {
     stop: CancellationToken,
     /// Was the group requested after the mesh was closed?
     is_wanted: AtomicBool,
+    /// Is it of no concern that peers are gone?
+    is_resting: AtomicBool,
 }
 
 /// What the two links with one peer share.

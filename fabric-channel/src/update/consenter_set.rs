@@ -17,7 +17,7 @@ pub enum MoveError {
     /// Too few of the present consenters remain.
     #[error(
         "the update keeps {kept} of {} consenters, but a channel moves only with a quorum of them, {needed} \
-         ({}): do it in steps", .kept + .lost.len(), describe(.lost)
+         ({}): {}", .kept + .lost.len(), describe(.lost), way_round(.kept + .lost.len())
     )]
     TooFewKept {
         /// How many consenters remain.
@@ -99,6 +99,15 @@ fn is_one(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &Cha
 
 fn is_bft(config: &ChannelConfig) -> bool {
     matches!(config.consensus(), ConsensusType::Bft { .. })
+}
+
+/// One or two consenters are their own quorum, so none of them can leave, and a new key counts as leaving.
+fn way_round(consenters: usize) -> &'static str {
+    if bft_quorum(consenters) < consenters {
+        return "do it in steps";
+    }
+    "add consenters until there are three, then replace or remove one at a time; a channel cannot shrink to one \
+     consenter, and a certificate that is renewed for the same key needs none of this"
 }
 
 fn needed_text(needed: Option<usize>) -> String {

@@ -17,6 +17,7 @@ use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use bytes::Bytes;
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
+use fabric_channel::filters::FilterReject;
 use fabric_channel::{
     ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, consenter_set, filters, first_release,
 };
@@ -112,11 +113,14 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
     let envelope = Envelope::decode(wrapped.clone())
         .map_err(|error| Refusal::new(Status::InternalServerError, format!("{FINAL_CHECKS}{error}")))?;
     filters::check(config, &envelope, moment.expiry_unix_s()).map_err(|reject| {
-        if reject.is_forbidden() {
-            let channel = config.channel_id();
-            tracing::error!("channel {channel}: the identity of this orderer may not write, so no update can be taken");
+        if !matches!(reject, FilterReject::NotAWriter(_) | FilterReject::Expired) {
+            return Refusal::filtered(FINAL_CHECKS, &reject);
         }
-        Refusal::filtered(FINAL_CHECKS, &reject)
+        // The submitter has passed these filters, so the fault is ours and another orderer may take the update.
+        let channel = config.channel_id();
+        let why = if reject.is_forbidden() { "may not write" } else { "has expired" };
+        tracing::error!("channel {channel}: the identity of this orderer {why}, so no update can be taken");
+        Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {
         let info = format!(

@@ -23,6 +23,7 @@ use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
+use frontend_client::limits::SUBMIT_TIMEOUT;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream, StreamExt};
@@ -139,18 +140,26 @@ impl BroadcastHandler {
     /// The refusal that the size filter would give.
     fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
-        let with = CountedWith::Unknown(self.counters.clone());
-        let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
-        Box::pin(std::future::ready(Validated { verdict: Err(Refusal::new(Status::BadRequest, info)), handling }))
+        self.refuse_unread(Refusal::new(Status::BadRequest, info))
     }
 
-    /// Validates an envelope as soon as there is room. Until then it counts as under way.
+    fn refuse_unread(&self, refusal: Refusal) -> BoxFuture<'static, Validated> {
+        let with = CountedWith::Unknown(self.counters.clone());
+        let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
+        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling }))
+    }
+
+    /// Validates an envelope as soon as there is room, or refuses it while its client can still try another orderer.
+    /// Until then it counts as under way.
     fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let room = handler.lane(bytes.len()).pool.acquire(bytes.len()).await?;
+            let room = tokio::time::timeout(SUBMIT_TIMEOUT, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
             drop(under_way);
-            Some(handler.validate(room, bytes))
+            Some(match room {
+                Ok(room) => handler.validate(room?, bytes),
+                Err(_) => handler.refuse_unread(SubmitError::Overloaded.into()),
+            })
         }))
     }
 
@@ -186,7 +195,7 @@ impl BroadcastHandler {
 
     fn submit_order(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), Refusal>> {
         let submitted = self.submit.submit(channel, order);
-        Box::pin(async move { submitted.await.map_err(|error| Refusal::new(error.status(), error.to_string())) })
+        Box::pin(async move { submitted.await.map_err(Refusal::from) })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Serves the requests of one Deliver stream, one after the other (docs/fabric-contract.md#deliver).
 //!
 //! ```text
-//! request    readable, timestamp, TLS binding 400 -> channel 404 -> seek info 400 -> channel in error 503
-//!            -> creator expired, Readers 403 -> positions 400, 404
+//! request    readable, timestamp, TLS binding 400 -> channel 404, 503 -> seek info 400
+//!            -> channel in error or cut off 503 -> creator expired, Readers 403 -> positions 400, 404
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
 //!
@@ -16,6 +16,7 @@ mod in_force;
 mod range;
 mod reject;
 mod request;
+mod tolerance;
 
 use std::sync::Arc;
 
@@ -122,10 +123,10 @@ impl DeliverHandler {
         let opened = request::open(request, &self.channels, client, &self.timing);
         let (envelope, channel) = opened.inspect_err(|_| drop(unknown()))?;
         let counted = CountedRequest::new(CountedWith::Channel(Arc::clone(&channel)));
-        let seek = request::seek(&envelope, &channel)?;
+        let (seek, tolerance) = request::seek(&envelope, &channel)?;
         let mut access = Access::new(envelope, self.pool.clone(), self.timing.clone());
         access.check(&channel).await?;
-        BlockRange::resolve(channel, &seek, access, counted).map_err(RequestReject::Position)
+        BlockRange::resolve(channel, (&seek, tolerance), access, counted).map_err(RequestReject::Position)
     }
 }
 

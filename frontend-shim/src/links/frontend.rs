@@ -6,8 +6,8 @@
 //! malicious, and trusts no single node.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use block_store::group::OrderingGroup;
@@ -16,7 +16,7 @@ use fabric_proto::ChannelId;
 use frontend_client::in_flight::Origin;
 use frontend_client::message::Bodies;
 use futures::future::BoxFuture;
-use mod_smart::{FrontendId, ReplicaId};
+use mod_smart::{FrontendId, ReplicaId, Voters};
 use replica_host::keys::frontend::{Credential, FrontendKey, KeyError};
 use replica_host::net::directory::Directory;
 use replica_host::session_number::session_of_now;
@@ -34,6 +34,7 @@ use crate::links::frame::{Hello, ToNode, VERSION};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 use crate::links::node_link::{NodeLink, Transport};
+use crate::links::quorum_watch::{Linked, QuorumWatch};
 use crate::links::reach::reach;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
@@ -120,6 +121,8 @@ struct Running {
     relay: Relay,
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
+    linked: Arc<OnceLock<Linked>>,
+    is_resting: Arc<AtomicBool>,
     collectors: Mutex<BTreeMap<ChannelId, RunningCollector>>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -151,15 +154,20 @@ impl Frontend {
         let (id, session_window) = (key.id(), setup.session_window);
         let origin = Origin { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
-        let subscriptions = Arc::new(Subscriptions::new(view));
+        let subscriptions = Arc::new(Subscriptions::new(view.clone()));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(Stage::Relay.follow(relay_task.run(stop.clone())));
+        let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
+        let watch =
+            QuorumWatch { view, nodes: nodes.clone(), subscriptions: subscriptions.clone(), linked: linked.clone() };
+        tasks.spawn(stop.clone().run_until_cancelled_owned(watch.run()));
         for (replica, transport) in transports {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
                 hello: hello.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
+                is_resting: is_resting.clone(),
                 stop: stop.clone(),
             };
             tasks.spawn(Stage::SessionSocket.follow(link.run(transport)));
@@ -175,6 +183,8 @@ impl Frontend {
             relay,
             nodes,
             subscriptions,
+            linked,
+            is_resting,
             collectors,
             tasks,
             stop,
@@ -224,6 +234,17 @@ impl FrontendHandle {
         if let Some(node) = self.0.nodes.get(replica.index()) {
             node.show_up();
         }
+    }
+
+    /// Tells a frontend that shares the ledger of a node which members that node is linked with, itself included. Only
+    /// these count towards a quorum then. Only the first call counts.
+    pub fn follow_links(&self, linked: impl Fn() -> Voters + Send + Sync + 'static) {
+        drop(self.0.linked.set(Box::new(linked)));
+    }
+
+    /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
+    pub fn set_resting(&self, is_resting: bool) {
+        self.0.is_resting.store(is_resting, Ordering::Relaxed);
     }
 
     /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.

@@ -4,7 +4,7 @@
 //! what its node lacks.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -24,6 +24,7 @@ pub(crate) struct NodeHandle {
     pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
+    is_heard: AtomicBool,
 }
 
 /// The frame was not taken: there is no session, or too much waits already.
@@ -40,6 +41,7 @@ impl NodeHandle {
             record: NodeRecord::new(replica, name),
             outbox: ArcSwapOption::empty(),
             shown_up: Notify::new(),
+            is_heard: AtomicBool::new(false),
         }
     }
 
@@ -55,6 +57,16 @@ impl NodeHandle {
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
         let outbox = self.outbox.load();
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
+    }
+
+    /// Notes that a frame of a session has come.
+    pub(crate) fn on_heard(&self) {
+        self.is_heard.store(true, Ordering::Relaxed);
+    }
+
+    /// Has a frame come since the last call?
+    pub(crate) fn take_heard(&self) -> bool {
+        self.is_heard.swap(false, Ordering::Relaxed)
     }
 
     /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.

@@ -5,6 +5,7 @@
 //! what the node lacks: its subscriptions from here, its requests from the relay.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use blockcutter::Level;
@@ -53,6 +54,8 @@ pub(crate) struct NodeLink {
     pub(crate) hello: Bytes,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
+    /// Is it of no concern that the node is gone?
+    pub(crate) is_resting: Arc<AtomicBool>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -138,6 +141,7 @@ impl NodeLink {
             _ => return Err(LinkError::OutOfPlace("a message before Welcome")),
         };
         self.check(&welcome)?;
+        self.node.on_heard();
         reader.allow(FRAME_BYTES_MAX);
         let session = OpenSession::begin(self, writing).await;
         send(&session.outbox, notice.clone());
@@ -171,6 +175,7 @@ impl NodeLink {
             tokio::select! {
                 frame = reader.read_frame() => {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
+                    self.node.on_heard();
                     last_received = Instant::now();
                 }
                 _ = ping.tick() => {
@@ -213,6 +218,11 @@ impl NodeLink {
     fn on_ended(&self, outcome: &Result<(), LinkError>, last_logged: &mut Option<Instant>) {
         let Err(error) = outcome else { return };
         match error {
+            LinkError::Refused(_) | LinkError::Connect(_) | LinkError::Closed
+                if self.is_resting.load(Ordering::Relaxed) =>
+            {
+                tracing::debug!("no session with {}: {error}", self.node.record.name());
+            }
             LinkError::Refused(_) | LinkError::Version(_) => self.node.record.complain(Misbehaviour::Refused, error),
             LinkError::Malformed(_)
             | LinkError::OutOfPlace(_)

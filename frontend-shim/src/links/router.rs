@@ -104,10 +104,12 @@ impl Shared {
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let room = self.room.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let room = room.map_err(|_| SubmitError::Overloaded)?;
+        // The wait for the move counts against the client's patience, too.
+        let deadline = tokio::time::Instant::now() + SUBMIT_TIMEOUT;
         let way = self.way_in_time(channel).await?;
         let submitted = way.submit(channel, order);
         drop(room);
-        submitted.await
+        tokio::time::timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut))
     }
 }
 

@@ -13,7 +13,7 @@ use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, View, Voters};
 
-use crate::channels::ChannelState;
+use crate::channels::{Channel, ChannelState};
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
@@ -70,6 +70,11 @@ impl Subscriptions {
         let state = self.lock();
         let Some(inbox) = state.inboxes.get(id) else { return false };
         self.is_said_to_be_open(&state, inbox)
+    }
+
+    /// The channels that are subscribed to.
+    pub(crate) fn channels(&self) -> Vec<Arc<Channel>> {
+        self.lock().inboxes.values().map(|inbox| Arc::clone(inbox.channel())).collect()
     }
 
     /// Removes all channels.

@@ -4,5 +4,6 @@ mod catching_up;
 mod certificates;
 mod collecting;
 mod directory;
+mod quorum;
 mod relaying;
 mod tentative;

@@ -15,6 +15,7 @@ mod limits;
 mod lives;
 mod node_sdk;
 mod orderers;
+mod out_of_service;
 mod released;
 mod rights;
 mod settings;

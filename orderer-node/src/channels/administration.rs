@@ -27,6 +27,16 @@ pub struct Administration {
     pub channels: Channels,
 }
 
+impl Administration {
+    /// Why a channel that is joined is not served, unless that is as it should be.
+    fn out_of_service(&self, id: &ChannelId) -> Option<String> {
+        if self.channels.find(id.as_str()).is_some() {
+            return None;
+        }
+        self.registrar.failure(id).map(|why| format!("channel {id} is out of service at this node: {why}"))
+    }
+}
+
 impl crate::channels::participation::Registrar for Administration {
     fn list(&self) -> Vec<ChannelId> {
         self.registrar.list()
@@ -51,6 +61,9 @@ impl crate::channels::participation::Registrar for Administration {
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {
         Box::pin(async move {
             let info = self.info(&id).ok_or(UpdateError::NotFound)?;
+            if let Some(why) = self.out_of_service(&id) {
+                return Err(UpdateError::Refused(why));
+            }
             if info.relation != ConsensusRelation::Consenter {
                 return Err(UpdateError::Follower);
             }
@@ -65,6 +78,9 @@ impl crate::channels::participation::Registrar for Administration {
     fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>> {
         Box::pin(async move {
             let info = self.info(&id).ok_or(FetchError::NotFound)?;
+            if let Some(why) = self.out_of_service(&id) {
+                return Err(FetchError::Unreadable(why));
+            }
             // Only channels that this node orders are served.
             let channel = self.channels.find(id.as_str()).ok_or(match info.relation {
                 ConsensusRelation::Consenter => FetchError::NotFound,

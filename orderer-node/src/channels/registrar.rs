@@ -14,6 +14,7 @@
 
 mod block_policy;
 mod destinations;
+mod fitness;
 mod follower;
 mod follower_task;
 mod former_groups;
@@ -34,10 +35,12 @@ mod takeover;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use arc_swap::ArcSwapOption;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
@@ -49,10 +52,12 @@ use mod_smart::GroupId;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::follower::Follower;
+use self::fitness::Seat;
+use self::follower::{Follower, Progress};
 use self::hosting::Arrival;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys};
+use self::sources::Puller;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
 use crate::config::GroupLife;
@@ -65,7 +70,7 @@ pub struct RegistrarSetup {
     pub data_dir: PathBuf,
     /// The key of our TLS certificate, if it is of a kind that can pin a consenter.
     pub tls_key: Option<Arc<SigningKey>>,
-    /// Our identity towards orderers that blocks are pulled from. Without it they are reached without TLS.
+    /// What the listener for clients shows; none if it has no TLS.
     pub tls: Option<TlsIdentity>,
     /// The channels that clients see.
     pub channels: Channels,
@@ -82,6 +87,7 @@ struct Inner {
     data_dir: PathBuf,
     keys: OurKeys,
     tls: Option<TlsIdentity>,
+    puller: Puller,
     channels: Channels,
     hosting: Hosting,
     store: JoinStore,
@@ -103,7 +109,7 @@ enum Entry {
     },
     Follower {
         following: Following,
-        _task: AbortOnDropHandle<()>,
+        _tasks: [AbortOnDropHandle<()>; 2],
     },
     /// Its blocks are here, and it is changing its role or its group.
     Changing {
@@ -126,6 +132,11 @@ struct Following {
     /// The number of the join block: onboarding ends with it.
     join_number: u64,
     ledger: Arc<Ledger>,
+    progress: Arc<Progress>,
+    /// The consenter that this node is meant to be, if there is one.
+    seat: Arc<ArcSwapOption<Seat>>,
+    /// Does the newest configuration known name our key? Then this node follows only to catch up.
+    is_member: Arc<AtomicBool>,
 }
 
 impl Registrar {
@@ -144,11 +155,13 @@ impl Registrar {
     pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
+        let puller = Puller::new(Arc::clone(&hosting.identity), &hosting.mesh_identity, tls.as_ref());
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         let registrar = Self(Arc::new(Inner {
             data_dir,
             keys,
             tls,
+            puller,
             channels,
             hosting: Hosting::new(hosting, life.level),
             store,
@@ -156,6 +169,10 @@ impl Registrar {
             took_over_in: OnceLock::new(),
             change: tokio::sync::Mutex::default(),
         }));
+        let inner = Arc::downgrade(&registrar.0);
+        registrar.0.channels.set_expected(move |name| {
+            inner.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(Entry::is_expected))
+        });
         registrar.0.finish_removals(&joins)?;
         let inner = Arc::clone(&registrar.0);
         let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut joins).map(|()| joins));
@@ -183,10 +200,10 @@ impl Registrar {
         self.0.entries().get(id).map(|entry| entry.info(id, self.0.hosting.collects()))
     }
 
-    /// Why a channel has failed here, if it has.
+    /// Why this node cannot do its work for a channel, if it cannot. May read files.
     #[must_use]
     pub fn failure(&self, id: &ChannelId) -> Option<String> {
-        self.0.entries().get(id).and_then(|entry| entry.failure().map(str::to_owned))
+        self.0.failure(id)
     }
 
     /// Joins the channel of this config block.
@@ -194,6 +211,13 @@ impl Registrar {
     /// # Errors
     /// [`JoinError`]; nothing has changed then.
     pub async fn join(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
+        // In a task, so that a caller that goes away leaves nothing half done.
+        let registrar = self.clone();
+        let joining = tokio::spawn(async move { registrar.join_in_turn(block).await });
+        joining.await.unwrap_or_else(|error| Err(JoinError::Refused(error.to_string())))
+    }
+
+    async fn join_in_turn(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
         let inner = &self.0;
         let join = JoinBlock::decode(block).map_err(JoinError::Refused)?;
         let id = join.config.channel_id().clone();
@@ -203,6 +227,7 @@ impl Registrar {
             Some(Entry::Removing) => return Err(JoinError::PendingRemoval),
             Some(_) => return Err(JoinError::AlreadyExists),
         }
+        inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.join(&id, join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))
     }
 
@@ -211,6 +236,12 @@ impl Registrar {
     /// # Errors
     /// [`RemoveError`]. After a disk error the removal resumes at the next start.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
+        let (registrar, id) = (self.clone(), id.clone());
+        let removing = tokio::spawn(async move { registrar.remove_in_turn(&id).await });
+        removing.await.unwrap_or_else(|error| Err(RemoveError::Failed(error.to_string())))
+    }
+
+    async fn remove_in_turn(&self, id: &ChannelId) -> Result<(), RemoveError> {
         let inner = &self.0;
         let _change = inner.change.lock().await;
         let entry = {
@@ -287,11 +318,13 @@ impl Inner {
         }
     }
 
-    /// It stays at the height it has.
+    /// It stays at the height it has. Its clients are sent to other nodes.
     fn fail(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
         let mut entries = self.entries();
         let height = entries.get(id).map_or(0, |entry| entry.info(id, self.hosting.collects()).height);
         entries.insert(id.clone(), Entry::Failed { relation, height, why });
+        drop(entries);
+        self.channels.remove(id);
     }
 
     /// Stops everything that works on a channel.

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use fabric_proto::common::{ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
+use fabric_proto::orderer::seek_info::SeekErrorResponse;
 use fabric_proto::{ChannelId, canonical};
 use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 use frontend_shim::identity::signing::SigningIdentity;
@@ -25,13 +26,14 @@ pub struct EnvelopeFactory {
     identity: SigningIdentity,
     /// Empty without mutual TLS.
     tls_cert_hash: Bytes,
+    error_response: SeekErrorResponse,
 }
 
 impl EnvelopeFactory {
     /// Signs as this identity.
     #[must_use]
     pub const fn new(channel: ChannelId, identity: SigningIdentity) -> Self {
-        Self { channel, identity, tls_cert_hash: Bytes::new() }
+        Self { channel, identity, tls_cert_hash: Bytes::new(), error_response: SeekErrorResponse::Strict }
     }
 
     /// Binds the envelopes to connections that present this certificate. A listener with mutual TLS requires that of
@@ -39,6 +41,12 @@ impl EnvelopeFactory {
     #[must_use]
     pub fn bound_to(self, certificate: &CertificateDer<'_>) -> Self {
         Self { tls_cert_hash: Bytes::copy_from_slice(&Sha256::digest(certificate)), ..self }
+    }
+
+    /// Lets Deliver requests ask for blocks even from an orderer that has no quorum.
+    #[must_use]
+    pub fn best_effort(self) -> Self {
+        Self { error_response: SeekErrorResponse::BestEffort, ..self }
     }
 
     /// Signs as the owner of an MSP folder, a member of `msp_id`.
@@ -80,7 +88,7 @@ impl EnvelopeFactory {
     /// The system has no randomness.
     #[must_use]
     pub fn seek(&self, seek: &Seek) -> Bytes {
-        self.envelope(HeaderType::DeliverSeekInfo, &seek.message().encode_to_vec())
+        self.envelope(HeaderType::DeliverSeekInfo, &seek.message(self.error_response).encode_to_vec())
     }
 
     /// An encoded envelope of any type around `data`.

@@ -59,7 +59,7 @@ impl Seek {
         self
     }
 
-    pub(super) fn message(&self) -> SeekInfo {
+    pub(super) fn message(&self, error_response: SeekErrorResponse) -> SeekInfo {
         let content = match self.content {
             Content::Blocks => SeekContentType::Block,
             Content::HeadersWithSignatures => SeekContentType::HeaderWithSig,
@@ -68,7 +68,7 @@ impl Seek {
             start: Some(self.from.message()),
             stop: Some(self.to.message()),
             behavior: SeekBehavior::BlockUntilReady.into(),
-            error_response: SeekErrorResponse::Strict.into(),
+            error_response: error_response.into(),
             content_type: content.into(),
         }
     }

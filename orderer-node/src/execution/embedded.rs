@@ -14,7 +14,7 @@ use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::links::frontend::{
     Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
 };
-use mod_smart::{Limits, ReplicaId};
+use mod_smart::{Limits, ReplicaId, Voters};
 use replica_host::mesh::MeshHandle;
 use replica_host::net::directory::Directory;
 use replica_host::stages::Stage;
@@ -61,6 +61,8 @@ pub fn start(
         bodies: Bodies::SharedLedger,
         session_window: Limits::default().session_window,
     })?;
+    let links = mesh.clone();
+    frontend.follow_links(move || linked(me, &links));
     for replica in replicas {
         if let Some(signs) = mesh.signs_of_life(replica) {
             tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
@@ -94,6 +96,11 @@ impl EmbeddedFrontend {
         Arc::new(self.0.clone())
     }
 
+    /// See [`FrontendHandle::set_resting`].
+    pub(crate) fn set_resting(&self, is_resting: bool) {
+        self.0.set_resting(is_resting);
+    }
+
     /// Ends its tasks and links.
     pub(crate) async fn stop(&self) {
         self.0.stop().await;
@@ -104,6 +111,12 @@ impl EmbeddedFrontend {
     pub fn report(&self) -> FrontendCounters {
         self.0.counters()
     }
+}
+
+/// This member and those that are linked with it in both directions.
+pub(crate) fn linked(me: ReplicaId, mesh: &MeshHandle) -> Voters {
+    let peers = mesh.counters().into_iter().filter(|peer| peer.is_linked());
+    peers.map(|peer| ReplicaId(peer.replica)).chain([me]).collect()
 }
 
 /// Tells the frontend whenever another node shows that it is up, until the mesh ends.

@@ -124,23 +124,20 @@ fn standstill(ordering: &OrderingReport) -> Option<String> {
 fn channel_reasons(snapshot: &Snapshot, name: &str) -> Vec<String> {
     let info = snapshot.channels.iter().find(|channel| channel.id.as_str() == name);
     let served = snapshot.node.client_side.channels.iter().find(|channel| channel.id == name);
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(info.and_then(|info| snapshot.failures.get(&info.id)).cloned());
     match info.map(|info| info.status) {
         Some(ChannelStatus::Onboarding) => {
             reasons.push("the blocks up to the one it was joined with are being fetched".to_owned());
         }
-        Some(ChannelStatus::Failed) => {
-            let why = info.and_then(|info| snapshot.failures.get(&info.id)).cloned();
-            reasons.push(why.unwrap_or_else(|| "the last operation on it failed".to_owned()));
-        }
+        Some(ChannelStatus::Failed) if reasons.is_empty() => reasons.push("the last operation on it failed".to_owned()),
         Some(ChannelStatus::Inactive) => reasons.push("it is not active".to_owned()),
-        Some(ChannelStatus::Active) | None => {}
+        Some(ChannelStatus::Active | ChannelStatus::Failed) | None => {}
     }
     let is_ordered_here =
         info.is_none_or(|info| info.relation == crate::channels::participation::ConsensusRelation::Consenter);
     match served.map(|channel| channel.state.as_str()) {
         // A follower takes no envelopes but is ready.
-        Some("opening") if is_ordered_here && reasons.is_empty() => {
+        Some("opening") if is_ordered_here && info.is_none_or(|info| info.status == ChannelStatus::Active) => {
             reasons.push("it is not open: too few of its consenters have joined it".to_owned());
         }
         Some("errored") => reasons.push("its blocks can no longer be stored or collected".to_owned()),

@@ -1,6 +1,7 @@
 //! The outbound link: everything that this replica sends to one peer leaves here.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
             if matches!(end, LinkEnd::Unheard) {
                 return;
             }
-            log_end(&peer, &end, stood_for.is_some());
+            log_end(&shared, &peer, &end, stood_for.is_some());
             if let Some(time) = stood_for {
                 down_since = Instant::now();
                 if time >= shared.limits.steady_after {
@@ -228,10 +229,12 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, reader: &mut FrameR
 
 /// A peer that is down for hours must not fill the log: the loss of a link is always logged, failed attempts are
 /// rate-limited.
-fn log_end(peer: &PeerState, end: &LinkEnd, stood: bool) {
+fn log_end(shared: &Shared, peer: &PeerState, end: &LinkEnd, stood: bool) {
     let (replica, address) = (peer.replica, peer.addresses());
     if stood {
         tracing::info!(%replica, address, "link is down: {end}");
+    } else if shared.is_resting.load(Ordering::Relaxed) {
+        tracing::debug!(%replica, address, "no link: {end}");
     } else if let Some(held_back) = peer.dial_pace.due() {
         tracing::warn!(%replica, address, held_back, "no link: {end}");
     }

@@ -17,7 +17,7 @@ use tracing::{debug, error, warn};
 use super::Portions;
 use super::access::Access;
 use super::in_force::{config_block_of, governing_sequence};
-use super::request::is_strict;
+use super::tolerance::Tolerance;
 use crate::channels::traffic::CountedRequest;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::DELIVER_READS_MAX;
@@ -38,7 +38,7 @@ pub(super) struct BlockRange {
     is_current: bool,
     is_done: bool,
     behavior: Behavior,
-    is_strict: bool,
+    tolerance: Tolerance,
     is_header_only: bool,
     certified: watch::Receiver<u64>,
     state: watch::Receiver<ChannelState>,
@@ -59,7 +59,7 @@ impl BlockRange {
     /// there.
     pub(super) fn resolve(
         channel: Arc<Channel>,
-        seek: &SeekInfo,
+        (seek, tolerance): (&SeekInfo, Tolerance),
         access: Access,
         counted: CountedRequest,
     ) -> Result<Self, Status> {
@@ -90,7 +90,7 @@ impl BlockRange {
             is_current: false,
             is_done: false,
             behavior: if fails { Behavior::FailIfNotReady } else { Behavior::BlockUntilReady },
-            is_strict: is_strict(seek),
+            tolerance,
             is_header_only: seek.content_type == i32::from(SeekContentType::HeaderWithSig),
             certified,
             state: channel.watch_state(),
@@ -136,9 +136,15 @@ impl BlockRange {
         Ok(Block::Whole(stored.message(), Some(stored)))
     }
 
+    /// Marks the state as seen before it looks at the outages, so that no change is missed.
+    fn is_served(&mut self) -> bool {
+        let state = *self.state.borrow_and_update();
+        self.tolerance.is_served(&self.channel, state)
+    }
+
     async fn wait_for_next(&mut self) -> Result<(), Status> {
         loop {
-            if !self.state.borrow_and_update().is_served(self.is_strict) {
+            if !self.is_served() {
                 return Err(Status::ServiceUnavailable);
             }
             if self.next < *self.certified.borrow_and_update() {
@@ -146,6 +152,9 @@ impl BlockRange {
             }
             if self.behavior == Behavior::FailIfNotReady {
                 return Err(Status::NotFound);
+            }
+            if !self.tolerance.may_wait(&self.channel) {
+                return Err(Status::ServiceUnavailable);
             }
             let is_open = tokio::select! {
                 changed = self.certified.changed() => changed.is_ok(),
@@ -194,7 +203,7 @@ impl BlockRange {
     async fn wait_for_sequence(&mut self, sequence: u64) -> Result<(), Status> {
         let mut sequences = self.channel.watch_sequence();
         while *sequences.borrow_and_update() < sequence {
-            if !self.state.borrow_and_update().is_served(self.is_strict) {
+            if !self.is_served() {
                 return Err(Status::ServiceUnavailable);
             }
             let is_open = tokio::select! {

@@ -18,7 +18,7 @@ pub(super) enum RequestReject {
     UnknownChannel,
     #[error("the seek info does not parse: {0}")]
     SeekInfo(prost::DecodeError),
-    #[error("the channel is in error")]
+    #[error("the channel is out of service here")]
     Unavailable,
     #[error("{0} bytes are too many")]
     TooLarge(usize),

@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use fabric_proto::common::ChannelHeader;
 use fabric_proto::orderer::SeekInfo;
-use fabric_proto::orderer::seek_info::SeekErrorResponse;
 use fabric_proto::{Envelope, EnvelopeError};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::reject::RequestReject;
+use super::tolerance::Tolerance;
 use crate::admission::authentication::Timing;
 use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
@@ -59,11 +59,6 @@ pub enum TlsBinding {
     },
 }
 
-/// True if the client wants nothing from a channel that is in error; unknown numbers are taken as this.
-pub(super) fn is_strict(seek: &SeekInfo) -> bool {
-    seek.error_response != i32::from(SeekErrorResponse::BestEffort)
-}
-
 /// The first checks: the envelope, its times and bindings, and the channel that it names.
 pub(super) fn open(
     request: Bytes,
@@ -80,17 +75,21 @@ pub(super) fn open(
     }
     check_timestamp(envelope.channel_header(), timing.clock.now(), timing.authentication.time_window)?;
     check_binding(envelope.channel_header(), client.binding)?;
-    let channel = channels.find(envelope.channel_id()).ok_or(RequestReject::UnknownChannel)?;
+    let name = envelope.channel_id();
+    let missing =
+        || if channels.is_expected(name) { RequestReject::Unavailable } else { RequestReject::UnknownChannel };
+    let channel = channels.find(name).ok_or_else(missing)?;
     Ok((envelope, channel))
 }
 
 /// The next checks: the seek info, and whether the channel's state allows serving it.
-pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<SeekInfo, RequestReject> {
+pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<(SeekInfo, Tolerance), RequestReject> {
     let seek = SeekInfo::decode(envelope.data().clone()).map_err(RequestReject::SeekInfo)?;
-    if !channel.state().is_served(is_strict(&seek)) {
+    let tolerance = Tolerance::of(envelope, &seek);
+    if !tolerance.is_served(channel, channel.state()) {
         return Err(RequestReject::Unavailable);
     }
-    Ok(seek)
+    Ok((seek, tolerance))
 }
 
 fn check_timestamp(header: &ChannelHeader, now: SystemTime, window: Duration) -> Result<(), RequestReject> {

@@ -240,11 +240,9 @@ async fn an_identity_that_may_not_write_signs_nothing_that_is_taken() {
     );
     server.serve_by(Arc::clone(&sequencer) as _, Some(Arc::new(stranger)));
     let (status, info) = send(&server, update(&server.channel.config(), "BatchTimeout", &timeout("7s"))).await;
-    assert_eq!(status, Status::Forbidden);
-    assert!(
-        info.starts_with("config update for existing channel did not pass final checks: implicit policy"),
-        "{info}"
-    );
+    assert_eq!(status, Status::ServiceUnavailable, "the submitter is not at fault");
+    let why = "did not pass final checks: the identity of this orderer may not write, try another one: implicit policy";
+    assert!(info.contains(why), "{info}");
     assert!(sequencer.seen().is_empty());
 }
 

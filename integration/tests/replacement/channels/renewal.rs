@@ -31,16 +31,38 @@ pub fn renew(keys: &CryptoFolder, id: u16) {
     certify(tls, &node.join("tls/server.key"), &authority, &node.join("tls/server.crt"));
 }
 
+/// Gives a node another enrolment certificate for the same key, with this organizational unit and lifetime.
+pub fn enrol(keys: &CryptoFolder, id: u16, unit: Option<&str>, lifetime: Duration) {
+    let (msp, name) = (keys.orderer(id.into()).join("msp"), format!("o{id}.orderer.example.com"));
+    let mut params = named(&name);
+    if let Some(unit) = unit {
+        params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
+    }
+    let authority = authority(keys.orderers_msp().parent().unwrap(), "ca");
+    let certificate = msp.join(format!("signcerts/{name}-cert.pem"));
+    certify_for(lifetime, params, &msp.join("keystore/priv_sk"), &authority, &certificate);
+}
+
 fn authority(organisation: &Path, kind: &str) -> Issuer<'static, KeyPair> {
     let folder = organisation.join(kind);
     let certificate = fs::read_to_string(folder.join(format!("{kind}.orderer.example.com-cert.pem"))).unwrap();
     Issuer::from_ca_cert_pem(&certificate, key(&folder.join("priv_sk"))).unwrap()
 }
 
-fn certify(mut params: CertificateParams, key_file: &Path, authority: &Issuer<'_, KeyPair>, certificate_file: &Path) {
+fn certify(params: CertificateParams, key_file: &Path, authority: &Issuer<'_, KeyPair>, certificate_file: &Path) {
+    certify_for(YEAR, params, key_file, authority, certificate_file);
+}
+
+fn certify_for(
+    lifetime: Duration,
+    mut params: CertificateParams,
+    key_file: &Path,
+    authority: &Issuer<'_, KeyPair>,
+    certificate_file: &Path,
+) {
     // No certificate is valid before its authority's.
     let now = SystemTime::now();
-    (params.not_before, params.not_after) = (now.into(), (now + YEAR).into());
+    (params.not_before, params.not_after) = (now.into(), (now + lifetime).into());
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
@@ -59,4 +81,4 @@ fn named(common_name: &str) -> CertificateParams {
     params
 }
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);

@@ -9,18 +9,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use block_store::ledger::{Ledger, LedgerError};
+use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
-use replica_host::tls::identity::TlsIdentity;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::former_groups::FormerGroups;
 use super::join_block::{JoinBlock, OurKeys, group_of};
-use super::sources::{asker, sources};
+use super::sources::{Puller, Source};
 use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
-use crate::client::{ClientError, DeliverClient, Endpoint, Seek};
+use crate::client::{ClientError, Seek};
 
 /// One channel that is followed.
 #[derive(Debug)]
@@ -32,10 +34,33 @@ pub(super) struct Follower {
     /// The groups that the channel has left, which cannot be rejoined.
     pub(super) left: FormerGroups,
     pub(super) keys: OurKeys,
-    /// Our identity towards orderers. Without it they are reached without TLS.
-    pub(super) tls: Option<TlsIdentity>,
+    pub(super) puller: Puller,
+    pub(super) progress: Arc<Progress>,
     /// Where among the sources to begin, so that each attempt begins with another one.
     pub(super) attempt: usize,
+}
+
+/// What a follower has learnt, for reports about it.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// The newest configuration known: that of the join block, or a later one.
+    pub(super) config: watch::Sender<Arc<ChannelConfig>>,
+    /// Has a source answered FORBIDDEN since the last block?
+    pub(super) is_forbidden: AtomicBool,
+}
+
+impl Progress {
+    pub(super) fn new(join: &JoinBlock) -> Self {
+        Self { config: watch::Sender::new(Arc::new(join.config.clone())), is_forbidden: AtomicBool::new(false) }
+    }
+
+    fn on_advanced(&self, position: &VerifiedChain) {
+        self.is_forbidden.store(false, Ordering::Relaxed);
+        let known = self.config.borrow().sequence();
+        if let Some(config) = position.config().filter(|config| config.sequence() > known) {
+            self.config.send_replace(Arc::new(config.clone()));
+        }
+    }
 }
 
 /// Why a channel is followed no longer.
@@ -78,6 +103,7 @@ impl Follower {
     /// The ledger cannot be read or written, or holds another history than the orderers.
     pub(super) async fn run(self) -> anyhow::Result<Outcome> {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
+        self.progress.on_advanced(&position);
         let channel = self.join.config.channel_id().clone();
         let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
         // The sources that sent a block that does not fit, and the source of the newest stored block.
@@ -104,6 +130,9 @@ impl Follower {
                 Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
                 Err(PullEnd::Ledger(error)) => return Err(error.into()),
                 Err(end) => {
+                    if matches!(&end, PullEnd::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN") {
+                        self.progress.is_forbidden.store(true, Ordering::Relaxed);
+                    }
                     if matches!(end, PullEnd::Refused { .. }) && position.next() <= self.join.number {
                         unfitting.insert(endpoint.name().to_owned());
                         if unfitting.len() > self.faults() {
@@ -144,16 +173,14 @@ impl Follower {
     }
 
     /// The orderers of the newest configuration known.
-    fn sources(&self, position: &VerifiedChain) -> Vec<Endpoint> {
+    fn sources(&self, position: &VerifiedChain) -> Vec<Source> {
         let config = position.config().filter(|_| position.next() > self.join.number).unwrap_or(&self.join.config);
-        sources(config, self.tls.as_ref())
+        self.puller.sources(config)
     }
 
     /// Pulls from one source, until it fails or this node turns out to be a consenter.
-    async fn pull(&self, endpoint: &Endpoint, position: &mut VerifiedChain) -> Result<(), PullEnd> {
-        let connection = endpoint.connect().await?;
-        let asker = asker(&self.join.config, &self.keys, self.tls.as_ref());
-        let mut blocks = DeliverClient::open(&connection, &asker, Seek::from(position.next())).await?;
+    async fn pull(&self, endpoint: &Source, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+        let mut blocks = endpoint.open(Seek::from(position.next())).await?;
         while !self.is_consenter(position) {
             let answer_timeout = if position.next() <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
@@ -173,6 +200,7 @@ impl Follower {
             return Err(PullEnd::OtherChain);
         }
         position.advance(self.store(verified).await?);
+        self.progress.on_advanced(position);
         Ok(())
     }
 

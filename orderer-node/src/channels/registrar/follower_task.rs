@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::follower::{Follower, Outcome};
 use super::hosting::Arrival;
 use super::join_block::{JoinBlock, group_of};
-use super::{Entry, Following, Inner};
+use super::{Entry, Following, Inner, fitness};
 use crate::channels::participation::ConsensusRelation;
 
 impl Inner {
@@ -25,13 +25,17 @@ impl Inner {
             relation: if is_member { ConsensusRelation::Consenter } else { ConsensusRelation::Follower },
             join_number: follower.join.number,
             ledger: Arc::clone(&follower.ledger),
+            progress: Arc::clone(&follower.progress),
+            seat: Arc::default(),
+            is_member: Arc::new(is_member.into()),
         };
         tracing::info!(channel = %id, relation = ?following.relation, join_block = following.join_number,
             height = following.ledger.height(), "following the channel");
         let (inner, join) = (Arc::downgrade(self), follower.join.clone());
+        let watching = tokio::spawn(fitness::watch_follower(inner.clone(), following.clone()));
         let task = tokio::spawn(follow_to_the_end(inner, join, follower));
-        let task = AbortOnDropHandle::new(task);
-        self.entries().insert(id, Entry::Follower { following, _task: task });
+        let tasks = [task, watching].map(AbortOnDropHandle::new);
+        self.entries().insert(id, Entry::Follower { following, _tasks: tasks });
     }
 
     /// Goes on after a channel was followed into this ledger.
@@ -57,6 +61,7 @@ impl Inner {
         if let Err(error) = done {
             tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be followed");
             self.fail(&id, ConsensusRelation::Follower, format!("it cannot be followed: {error:#}"));
+            self.hosting.detach(&id).await;
         }
     }
 

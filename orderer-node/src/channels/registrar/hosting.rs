@@ -21,6 +21,7 @@ use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits, ReplicaId};
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
+use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::keys::{VoteBinding, VoteKey};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
@@ -29,7 +30,7 @@ use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::WorkPool;
 use tokio::sync::oneshot;
 
-use self::ending::{OnCall, Origin};
+use self::ending::{OnCall, Origin, Traces};
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
 use super::stored_settings;
@@ -219,6 +220,16 @@ impl Hosting {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
 
+    /// What this node shows when it connects to others.
+    pub(super) const fn client_identity(&self) -> &TlsIdentity {
+        &self.setup.mesh_identity
+    }
+
+    /// What is dialled for an address of a channel's configuration.
+    pub(super) fn dialled(&self, address: String) -> String {
+        self.setup.addresses.get(&address).cloned().unwrap_or(address)
+    }
+
     /// Where the folders of groups are.
     pub(super) fn dir(&self) -> &Path {
         &self.setup.dir
@@ -271,7 +282,25 @@ impl Hosting {
         Arc::new(Directory::following(group, self.setup.addresses.clone(), in_force))
     }
 
+    /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
     async fn start(&self, origin: Origin) -> anyhow::Result<Arc<HostedGroup>> {
+        let group = origin.group.id();
+        if self.collects() || origin.group.moves() > 0 {
+            // The embedded frontend starts last, when it would be too late to delete the journal.
+            let frontend = FrontendKey::generate()?.id();
+            Credential::issue(group, frontend, &self.setup.mesh_identity).context("embedded frontend")?;
+        }
+        let (dir, journal_dir) = self.folders(group);
+        let mut traces = Traces { mesh: None, new_folders: vec![journal_dir, dir] };
+        traces.new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
+        let started = self.try_start(origin, &mut traces).await;
+        if started.is_err() {
+            self.undo_start(group, traces).await;
+        }
+        started
+    }
+
+    async fn try_start(&self, origin: Origin, traces: &mut Traces) -> anyhow::Result<Arc<HostedGroup>> {
         let Origin { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
             origin.clone();
         let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
@@ -299,6 +328,7 @@ impl Hosting {
             announcements: keyring.clone(),
             limits: MeshLimits::default(),
         })?;
+        traces.mesh = Some(mesh.clone());
         let (dir, journal_dir) = self.folders(id);
         let (mut resubmissions, queue) = resubmission::resubmissions();
         resubmissions.settled = settled;
@@ -328,14 +358,15 @@ impl Hosting {
             left_overs: resubmissions.clone(),
             faults: setup.faults.clone(),
         });
-        let group = group.await.inspect_err(|_| self.undo_start(&mesh))?;
+        let group = group.await?;
+        traces.new_folders.clear();
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
         // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = if self.collects() || is_successor {
             let host = Arc::clone(&group.sessions);
             let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
-            Some(started.inspect_err(|_| self.undo_start(&mesh)).context("embedded frontend")?)
+            Some(started.context("embedded frontend")?)
         } else {
             None
         };
@@ -378,18 +409,22 @@ impl HostedGroup {
     /// This member and those that are linked with it in both directions.
     #[must_use]
     pub fn reached(&self) -> Voters {
-        let mut reached = Voters::default();
-        reached.insert(self.me);
-        for peer in self.mesh.counters().iter().filter(|peer| peer.is_linked()) {
-            reached.insert(ReplicaId(peer.replica));
-        }
-        reached
+        embedded::linked(self.me, &self.mesh)
     }
 
     /// Are they a quorum?
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         self.group.sessions.view.is_quorum(self.reached())
+    }
+
+    /// Lets a group that rests stop warning of members that are gone, such as one that has a new key now.
+    pub(super) fn update_resting(&self) {
+        let is_resting = self.is_resting();
+        self.mesh.set_resting(is_resting);
+        if let Some(frontend) = &self.frontend {
+            frontend.set_resting(is_resting);
+        }
     }
 
     async fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {

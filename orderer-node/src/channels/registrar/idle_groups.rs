@@ -31,6 +31,7 @@ pub(super) async fn watch(registrar: Weak<Inner>, rest_time: Duration) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
         let _change = inner.change.lock().await;
+        inner.hosting.list().iter().for_each(|hosted| hosted.update_resting());
         let since = |hosted: Arc<HostedGroup>| {
             let activity = inner.idle_activity(&hosted)?;
             let known = quiet_since.get(&hosted.id()).filter(|(before, _)| *before == activity);

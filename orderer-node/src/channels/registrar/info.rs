@@ -1,5 +1,7 @@
 //! The state of a channel as its administrator sees it (docs/fabric-contract.md#participation-api).
 
+use std::sync::atomic::Ordering;
+
 use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
 
@@ -7,11 +9,15 @@ use super::Entry;
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
 
 impl Entry {
-    /// Why the channel is of no use here.
-    pub(super) fn failure(&self) -> Option<&str> {
+    /// May clients take this node for an orderer of the channel? Nobody is sent to a plain follower.
+    pub(super) fn is_expected(&self) -> bool {
         match self {
-            Self::Failed { why, .. } => Some(why),
-            _ => None,
+            Self::Consenter { .. } | Self::Failed { .. } => true,
+            Self::Changing { relation, .. } => *relation == ConsensusRelation::Consenter,
+            Self::Follower { following, .. } => {
+                following.is_member.load(Ordering::Relaxed) || following.seat.load().is_some()
+            }
+            Self::Removing => false,
         }
     }
 

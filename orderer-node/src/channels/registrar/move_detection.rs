@@ -23,12 +23,12 @@ use tokio::time::timeout;
 
 use super::hosting::{Arrival, HostedGroup};
 use super::join_block::JoinBlock;
-use super::sources::{asker, sources};
+use super::sources::Source;
 use super::takeover::is_asking;
 use super::{Entry, Inner, block_policy};
 use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
-use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Position, Seek};
+use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 
 /// Runs for as long as the group orders the channel here.
@@ -78,10 +78,8 @@ impl Inner {
         });
         let known = reading.await.context("reading the ledger")??;
         let config = known.config().context("the ledger is empty")?;
-        let asker = asker(config, &self.keys, self.tls.as_ref());
-        let sources = sources(config, self.tls.as_ref());
-        let mut asked: FuturesUnordered<_> =
-            sources.iter().map(|source| moves_behind(source, &asker, &known)).collect();
+        let sources = self.puller.sources(config);
+        let mut asked: FuturesUnordered<_> = sources.iter().map(|source| moves_behind(source, &known)).collect();
         let any = async {
             while let Some(answer) = asked.next().await {
                 match answer {
@@ -131,11 +129,10 @@ impl Inner {
 }
 
 /// Does this orderer have a config block behind what is known that names other consenters?
-async fn moves_behind(source: &Endpoint, asker: &EnvelopeFactory, known: &VerifiedChain) -> anyhow::Result<bool> {
+async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<bool> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
-    let connection = timeout(ANSWER_TIMEOUT, source.connect()).await??;
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let mut blocks = timeout(ANSWER_TIMEOUT, DeliverClient::open(&connection, asker, newest)).await??;
+    let mut blocks = source.open(newest).await?;
     let mut numbers: Vec<u64> = Vec::new();
     let mut at = last_config_index(&the_one(&mut blocks).await?)?;
     while at >= next {

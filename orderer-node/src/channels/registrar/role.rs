@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, span_of};
 use block_store::ledger::Ledger;
 
-use super::follower::Follower;
+use super::follower::{Follower, Progress};
 use super::join_block::JoinBlock;
 use super::{Inner, Prepared, Ready};
 
@@ -57,7 +57,7 @@ impl Inner {
         } else {
             self.former_groups(id, &ledger, &[])?
         };
-        let (keys, tls) = (self.keys.clone(), self.tls.clone());
-        Ok(Prepared::Follower(Box::new(Follower { join, ledger, next, left, keys, tls, attempt }), former))
+        let (keys, puller, progress) = (self.keys.clone(), self.puller.clone(), Arc::new(Progress::new(&join)));
+        Ok(Prepared::Follower(Box::new(Follower { join, ledger, next, left, keys, puller, progress, attempt }), former))
     }
 }

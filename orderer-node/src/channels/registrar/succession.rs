@@ -24,7 +24,7 @@ use super::hosting::{Arrival, Joining};
 use super::join_block::{JoinBlock, signature_style};
 use super::opening::opening;
 use super::takeover::{ask_to_go_on, is_asking, is_taken_over};
-use super::{Entry, Inner, Ready, block_policy, move_detection};
+use super::{Entry, Inner, Ready, block_policy, fitness, move_detection};
 use crate::channels::participation::ConsensusRelation;
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 
@@ -65,6 +65,8 @@ impl Inner {
             vec![AbortOnDropHandle::new(tokio::spawn(moving)), AbortOnDropHandle::new(tokio::spawn(refusal))];
         let looking = move_detection::watch_for_move(inner.clone(), id.clone(), group_id, Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
+        let watching = fitness::watch_consenter(Arc::clone(&self.keys.identity), Arc::clone(&channel));
+        tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
         if !self.hosting.collects() {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));
         }
@@ -222,7 +224,6 @@ async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<Joined
         if is_same {
             let why = "its ordering group has another chain of this name: remove it here and join it again";
             inner.fail(&id, ConsensusRelation::Consenter, why.to_owned());
-            inner.channels.remove(&id);
             inner.hosting.detach(&id).await;
         }
     });

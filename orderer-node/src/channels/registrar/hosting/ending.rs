@@ -42,6 +42,14 @@ pub(super) struct OnCall {
     since: Instant,
 }
 
+/// What the start of a group has begun so far.
+#[derive(Debug)]
+pub(super) struct Traces {
+    pub(super) mesh: Option<MeshHandle>,
+    /// The folders that did not exist before, as long as the replica cannot have voted.
+    pub(super) new_folders: Vec<PathBuf>,
+}
+
 impl Hosting {
     /// The groups that have ended since the node started, in the order of their ids.
     #[must_use]
@@ -110,11 +118,23 @@ impl Hosting {
     }
 
     /// Ends what a start that failed has begun. A group that was on call stays so.
-    pub(super) fn undo_start(&self, mesh: &MeshHandle) {
-        mesh.close();
-        match self.ended().get(&mesh.group()) {
-            Some(Some(on_call)) => self.setup.mesh_door.open(&on_call.mesh),
-            _ => self.setup.mesh_door.close(mesh.group()),
+    pub(super) async fn undo_start(&self, group: GroupId, Traces { mesh, new_folders }: Traces) {
+        if let Some(mesh) = mesh {
+            mesh.close();
+            match self.ended().get(&group) {
+                Some(Some(on_call)) => self.setup.mesh_door.open(&on_call.mesh),
+                _ => self.setup.mesh_door.close(group),
+            }
+            drop(mesh);
+            // The lock may also be another process's, which is why the start failed.
+            if tokio::time::timeout(UNDO_TIMEOUT, self.unlocked(group)).await.is_err() {
+                return;
+            }
+        }
+        for folder in new_folders.iter().filter(|folder| folder.exists()) {
+            if let Err(error) = std::fs::remove_dir_all(folder) {
+                tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
+            }
         }
     }
 
@@ -141,5 +161,8 @@ impl Hosting {
 
 /// Longer than a request waits for its configuration, or a resubmission for its new group.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The tasks of a group that never ran have nothing to finish.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(3);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);

@@ -1,0 +1,53 @@
+//! Decides which troubles of a channel end a Deliver request (docs/fabric-contract.md#deliver).
+
+use fabric_channel::{Certificate, ChannelConfig};
+use fabric_proto::Envelope;
+use fabric_proto::orderer::SeekInfo;
+use fabric_proto::orderer::seek_info::SeekErrorResponse;
+use sha2::{Digest as _, Sha256};
+
+use crate::channels::{Channel, ChannelState, Outage};
+
+/// What a reader puts up with.
+#[derive(Clone, Debug)]
+pub(super) enum Tolerance {
+    /// It wants nothing from a channel in trouble.
+    Strict {
+        /// The hash of the TLS certificate that its request names; may be empty.
+        tls_cert_hash: Vec<u8>,
+    },
+    /// It takes whatever is here.
+    BestEffort,
+}
+
+impl Tolerance {
+    /// Unknown numbers count as strict.
+    pub(super) fn of(request: &Envelope, seek: &SeekInfo) -> Self {
+        if seek.error_response == i32::from(SeekErrorResponse::BestEffort) {
+            return Self::BestEffort;
+        }
+        Self::Strict { tls_cert_hash: request.channel_header().tls_cert_hash.to_vec() }
+    }
+
+    /// Is the reader sent the blocks of a channel in this state?
+    pub(super) fn is_served(&self, channel: &Channel, state: ChannelState) -> bool {
+        state.is_served(matches!(self, Self::Strict { .. })) && !self.is_ended_by(channel, Outage::CutOff)
+    }
+
+    /// May the reader wait here for a block that does not exist yet?
+    pub(super) fn may_wait(&self, channel: &Channel) -> bool {
+        !self.is_ended_by(channel, Outage::RejectedIdentity)
+    }
+
+    /// A new consenter of the first release pulls the chain with strict requests, and the quorum may depend on it. So
+    /// no outage ends the request of a consenter. The claim needs no proof: anybody may ask for the best effort.
+    fn is_ended_by(&self, channel: &Channel, outage: Outage) -> bool {
+        let Self::Strict { tls_cert_hash } = self else { return false };
+        channel.has_outage(outage) && !is_of_consenter(tls_cert_hash, &channel.config())
+    }
+}
+
+fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
+    let is_named = |certificate: &Certificate| Sha256::digest(certificate.der())[..] == *tls_cert_hash;
+    config.consenters().iter().any(|consenter| is_named(&consenter.server_tls_cert))
+}

@@ -1,0 +1,47 @@
+//! The conditions under which a channel sends its clients to another orderer for a while.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use super::Channel;
+
+/// A reason to answer SERVICE_UNAVAILABLE. Several may hold at once. Readers that ask for the best effort are served
+/// during all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outage {
+    /// No quorum of the channel's consenters answers: envelopes are refused.
+    NoQuorum,
+    /// The other consenters may go on without this process: readers get no blocks.
+    CutOff,
+    /// The block signatures of this node do not count: envelopes are refused, and readers get only the blocks that are
+    /// here.
+    RejectedIdentity,
+}
+
+/// A set of outages. Every envelope reads it, so it takes no lock.
+#[derive(Debug, Default)]
+pub(super) struct Outages(AtomicU8);
+
+impl Outage {
+    const fn bit(self) -> u8 {
+        1 << self as u8
+    }
+}
+
+impl Channel {
+    /// Does this outage hold now?
+    #[must_use]
+    pub fn has_outage(&self, outage: Outage) -> bool {
+        self.outages.0.load(Ordering::Acquire) & outage.bit() != 0
+    }
+
+    /// Records whether an outage holds, and returns whether that is a change. A change wakes the subscribers of
+    /// [`Channel::watch_state`].
+    pub fn set_outage(&self, outage: Outage, holds: bool) -> bool {
+        let (set, bit) = (&self.outages.0, outage.bit());
+        let before = if holds { set.fetch_or(bit, Ordering::AcqRel) } else { set.fetch_and(!bit, Ordering::AcqRel) };
+        let is_change = (before & bit != 0) != holds;
+        self.state.send_if_modified(|_| is_change);
+        is_change
+    }
+}

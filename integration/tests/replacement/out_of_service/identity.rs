@@ -1,0 +1,93 @@
+//! Nodes whose keys or certificates do not fit their channel.
+
+use std::time::Duration;
+
+use fabric_proto::common::Status;
+use integration::client::answer;
+use integration::material::ORDERER_MSP_ID;
+
+use super::{UNAVAILABLE, end_of};
+use crate::admin::{delete, join};
+use crate::channels::renewal::{YEAR, enrol};
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_with_an_identity_that_the_channel_does_not_accept_is_refused_with_the_setting_to_correct() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    // As a consenter of each type, and as a follower.
+    let blocks = [orderers.raft_genesis(&[1]), orderers.bft_genesis(&[1]), orderers.bft_genesis(&[2])];
+    let set_id = "set General.LocalMSPID (node.toml: msp.id) to OrdererMSP";
+    for (msp_id, unit, why) in [
+        ("OrderMSP", Some("orderer"), set_id),
+        ("\"OrdererMSP\"", Some("orderer"), set_id),
+        ("Org1MSP", Some("orderer"), set_id),
+        (ORDERER_MSP_ID, None, "put a valid one into General.LocalMSPDir"),
+    ] {
+        orderers.set(1..=1, MSP_ID, msp_id);
+        enrol(&orderers.keys, 1, unit, YEAR);
+        orderers.start_again(1).await;
+        for block in &blocks {
+            let refused = join(orderers.admin(1), block).await;
+            assert!(refused.status == 400 && refused.text().contains(why), "{msp_id}: {}", refused.text());
+            orderers.assert_nothing_is_joined(1).await;
+        }
+        orderers.kill(1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_identity_turns_unacceptable_names_the_setting_and_sends_clients_elsewhere() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let height = orderers.check_chain_at(&[1], &sent).await;
+    orderers.wait_until_ready(1).await;
+
+    orderers.set(1..=1, MSP_ID, "OrderMSP");
+    orderers.stop(1, nix::sys::signal::Signal::SIGTERM).await;
+    orderers.start_again(1).await;
+    orderers.wait_for_reason(1, "its MSP ID is `OrderMSP`, but its certificate is one of OrdererMSP").await;
+    orderers.assert_sends_away(1, "does not accept the identity of this node").await;
+    let (blocks, status) = end_of(orderers.read(1, &orderers.user, 0).await).await;
+    assert_eq!((blocks as u64, status.as_str()), (height, UNAVAILABLE));
+
+    // Nobody checks the expiry of a block's signer, so only updates are refused.
+    orderers.set(1..=1, MSP_ID, ORDERER_MSP_ID);
+    enrol(&orderers.keys, 1, Some("orderer"), Duration::from_secs(2));
+    orderers.crash(1).await;
+    orderers.wait_for_reason(1, "its certificate expired at").await;
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain_at(&[1], &sent).await;
+    let (status, info) = answer(&orderers.endpoint(1), orderers.batch_size_update(&orderers.genesis)).await.unwrap();
+    assert!(status == Status::ServiceUnavailable && info.contains("this orderer has expired"), "{info}");
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    let refused = join(orderers.admin(1), &orderers.genesis).await;
+    assert!(refused.status == 400 && refused.text().contains("put a renewed one into"), "{}", refused.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plain_follower_is() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    orderers.change_keys(4, 6);
+    orderers.start_and_join(&[5, 4]).await;
+    let named = format!("names this node as consenter 4 at {}, but with another TLS server key", orderers.address(4));
+    orderers.wait_for_reason(4, &named).await;
+    orderers.assert_sends_away(4, "out of service").await;
+    orderers.wait_until_ready(5).await;
+    assert_eq!(orderers.answer(5).await, (Status::BadRequest, "channel does not exist".to_owned()));
+
+    // On type BFT the signing key makes the consenter, and the TLS keys its links.
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4]);
+    let spare = orderers.keys.orderer(6);
+    let file = |name: &str| spare.join(name).display().to_string();
+    orderers.set(1..=1, "ORDERER_GENERAL_LOCALMSPDIR", &file("msp"));
+    orderers.set(2..=2, "ORDERER_GENERAL_TLS_CERTIFICATE", &file("tls/server.crt"));
+    orderers.set(2..=2, "ORDERER_GENERAL_TLS_PRIVATEKEY", &file("tls/server.key"));
+    orderers.start_and_join(&[1, 2]).await;
+    orderers.wait_for_reason(1, "with another signing key, so it only follows: correct General.LocalMSPDir").await;
+    orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
+}
+
+const MSP_ID: &str = "ORDERER_GENERAL_LOCALMSPID";

@@ -1,0 +1,40 @@
+//! The transport over which a follower pulls blocks.
+
+use std::path::Path;
+
+use integration::site::wait_until;
+
+use crate::orderers::Orderers;
+use crate::orderers::new_tls::NewTls;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_their_listener_has() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let sent = orderers.order(1, 5).await;
+    let height = orderers.check_chain_at(&[1], &sent).await;
+    orderers.set(1..=1, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
+    orderers.crash(1).await;
+
+    // Node 2 listens with a certificate that node 1 does not trust, node 3 in the clear.
+    let foreign = NewTls::in_folder(Path::new(&orderers.file("")));
+    orderers.set(2..=2, "ORDERER_GENERAL_TLS_CERTIFICATE", &foreign.certificate.display().to_string());
+    orderers.set(2..=2, "ORDERER_GENERAL_TLS_PRIVATEKEY", &foreign.key.display().to_string());
+    let (own, spare) = (orderers.environment(3), orderers.address(4));
+    for (name, value) in [
+        ("TLS_ENABLED", "false"),
+        ("CLUSTER_LISTENADDRESS", "127.0.0.1"),
+        ("CLUSTER_LISTENPORT", spare.rsplit_once(':').unwrap().1),
+        ("CLUSTER_SERVERCERTIFICATE", &own["ORDERER_GENERAL_TLS_CERTIFICATE"]),
+        ("CLUSTER_SERVERPRIVATEKEY", &own["ORDERER_GENERAL_TLS_PRIVATEKEY"]),
+    ] {
+        orderers.set(3..=3, &format!("ORDERER_GENERAL_{name}"), value);
+    }
+    orderers.start_and_join(&[2, 3]).await;
+    for id in [2, 3] {
+        wait_until("the follower has the blocks", async || Ok(orderers.info(id).await["height"] == height))
+            .await
+            .unwrap();
+    }
+}

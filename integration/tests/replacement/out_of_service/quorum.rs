@@ -1,0 +1,42 @@
+//! A node of a channel of type etcdraft loses its quorum.
+
+use std::time::Instant;
+
+use replica_host::tls::identity::load_certificates;
+use tokio::time::timeout;
+
+use super::{ELECTION_TIMEOUT, UNAVAILABLE, end_of};
+use crate::orderers::Orderers;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until_the_quorum_is_back() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(2, 5).await;
+    let height = orderers.check_chain(&sent).await;
+    let mut strict = orderers.read(2, &orderers.user, height).await;
+    let mut lenient = orderers.read(2, &orderers.user.clone().best_effort(), height).await;
+
+    // One node is gone and the channel is idle.
+    orderers.kill(1);
+    assert!(timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await.is_err(), "the stream should go on waiting");
+
+    // Its connections stay open, as when a network is cut.
+    orderers.process(3).pause().unwrap();
+    let since = Instant::now();
+    assert_eq!(end_of(strict).await, (0, UNAVAILABLE.to_owned()));
+    let took = since.elapsed();
+    assert!(took > ELECTION_TIMEOUT / 4 && took < ELECTION_TIMEOUT * 4, "{took:?}");
+    assert_eq!(end_of(orderers.read(2, &orderers.user, 0).await).await, (0, UNAVAILABLE.to_owned()));
+    orderers.assert_sends_away(2, "no quorum").await;
+    orderers.wait_for_reason(2, "no quorum of its consenters answers").await;
+    let of_consenter = load_certificates(&orderers.keys.orderer(1).join("tls/server.crt")).unwrap();
+    let mut consenter = orderers.read(2, &orderers.user.clone().bound_to(&of_consenter[0]), 0).await;
+    assert!(consenter.next().await.unwrap().is_some(), "a consenter that lacks blocks may be what the quorum needs");
+
+    orderers.process(3).resume().unwrap();
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[2, 3, 4], &sent).await;
+    assert_eq!(lenient.next().await.unwrap().unwrap().header.unwrap().number, height);
+}

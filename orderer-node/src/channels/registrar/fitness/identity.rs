@@ -1,0 +1,144 @@
+//! Validates this node's signing identity under a channel's configuration.
+
+use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use fabric_channel::{ChannelConfig, Identity, IdentityError, InvalidIdentity};
+use frontend_shim::identity::signing::SigningIdentity;
+
+/// What the identity is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// Signing blocks, and the results of config updates.
+    Order,
+    /// Signing Deliver requests.
+    Follow,
+}
+
+/// Why a channel does not accept the identity. The text names the setting to correct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Rejection {
+    msp_id: String,
+    cause: Cause,
+    /// Do our block signatures fail to count? On type BFT they name the identity that the configuration holds, and
+    /// nobody checks their expiry.
+    pub(super) spoils_blocks: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Cause {
+    /// The certificate belongs to the MSP of this name.
+    OtherMsp(String),
+    /// Neither the name nor the certificate is known. With the MSPs of the orderer organisations.
+    UnknownMsp(Vec<String>),
+    /// No MSP knows the certificate's authority.
+    Unreadable(IdentityError),
+    Invalid(InvalidIdentity),
+    NoOrdererMsp,
+    NoWriter,
+    /// With the end of the certificate, in seconds since 1970.
+    Expired(i64),
+}
+
+/// None if the identity is fit for this duty now.
+pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
+    let signs_as_itself = config.consenters().iter().all(|consenter| consenter.identity.is_none());
+    let (cause, counts) = match config.msps().deserialise(ours.serialised()) {
+        Err(error) => (unknown(ours, config, error), false),
+        Ok(identity) => {
+            let cause = flaw(&identity, config, duty, signs_as_itself)?;
+            // Where several must sign, one signature does not show whether it helps.
+            let policy = config.block_policy().policy();
+            let may_count = policy.fewest_signers() != Some(1) || policy.is_satisfied_by(&[identity]);
+            let counts = matches!(cause, Cause::Expired(_)) || matches!(cause, Cause::NoWriter) && may_count;
+            (cause, counts)
+        }
+    };
+    Some(Rejection { msp_id: ours.msp_id().to_owned(), cause, spoils_blocks: signs_as_itself && !counts })
+}
+
+fn unknown(ours: &SigningIdentity, config: &ChannelConfig, error: IdentityError) -> Cause {
+    let pem = ours.certificate().to_pem();
+    let (orderers, others): (Vec<_>, Vec<_>) = config.msps().iter().partition(|msp| config.is_orderer_msp(msp.id()));
+    let owner = orderers.iter().chain(&others).find(|msp| msp.deserialise(pem.as_bytes()).is_ok());
+    match (owner, error) {
+        (Some(owner), _) => Cause::OtherMsp(owner.id().to_owned()),
+        (None, IdentityError::UnknownMsp(_)) => {
+            Cause::UnknownMsp(orderers.iter().map(|msp| msp.id().to_owned()).collect())
+        }
+        (None, error) => Cause::Unreadable(error),
+    }
+}
+
+fn flaw(identity: &Identity, config: &ChannelConfig, duty: Duty, signs_as_itself: bool) -> Option<Cause> {
+    if let Err(invalid) = identity.validity() {
+        return Some(Cause::Invalid(invalid));
+    }
+    if duty == Duty::Order {
+        if signs_as_itself && !config.is_orderer_msp(identity.msp_id()) {
+            return Some(Cause::NoOrdererMsp);
+        }
+        let writers = config.bundle().policies().policy(WRITERS);
+        if writers.is_some_and(|writers| !writers.is_satisfied_by(std::slice::from_ref(identity))) {
+            return Some(Cause::NoWriter);
+        }
+    }
+    let end = identity.certificate().not_after_unix_s();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    (i128::from(end) <= i128::from(now)).then_some(Cause::Expired(end))
+}
+
+impl Rejection {
+    /// Is the certificate's authority unknown to the configuration? A later one may add it.
+    pub(super) const fn is_stranger(&self) -> bool {
+        matches!(self.cause, Cause::UnknownMsp(_) | Cause::Unreadable(_))
+    }
+
+    /// Has the certificate expired? No configuration mends that.
+    pub(super) const fn is_expiry(&self) -> bool {
+        matches!(self.cause, Cause::Expired(_))
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = &self.msp_id;
+        f.write_str("the channel does not accept the identity of this node: ")?;
+        match &self.cause {
+            Cause::OtherMsp(owner) => {
+                let quotes = if id.contains(['"', '\'']) { ", with the quotes as part of it" } else { "" };
+                write!(
+                    f,
+                    "its MSP ID is `{id}`{quotes}, but its certificate is one of {owner}: set {MSP_ID} to {owner}"
+                )
+            }
+            Cause::UnknownMsp(known) => write!(
+                f,
+                "the channel has no MSP `{id}` and none that issued the certificate, and its orderers are of {}: \
+                 correct {MSP_ID} and {MSP_DIR}",
+                known.join(", ")
+            ),
+            Cause::Unreadable(error) => write!(f, "in MSP {id}: {error}: put a certificate of {id} into {MSP_DIR}"),
+            Cause::Invalid(invalid) => write!(
+                f,
+                "its certificate is not valid in MSP {id}, because {invalid}: put a valid one into {MSP_DIR}, with \
+                 the orderers' organizational unit if the MSP has NodeOUs"
+            ),
+            Cause::NoOrdererMsp => write!(f, "{id} is no orderer organisation: correct {MSP_ID} and {MSP_DIR}"),
+            Cause::NoWriter => write!(
+                f,
+                "its certificate does not satisfy {WRITERS}: put one with the orderers' organizational unit into \
+                 {MSP_DIR}, or change the policy Writers of {id}"
+            ),
+            Cause::Expired(seconds) => write!(
+                f,
+                "its certificate expired at {}: put a renewed one into {MSP_DIR}",
+                prost_types::Timestamp { seconds: *seconds, nanos: 0 }
+            ),
+        }
+    }
+}
+
+const WRITERS: &str = "/Channel/Writers";
+const MSP_ID: &str = "General.LocalMSPID (node.toml: msp.id)";
+const MSP_DIR: &str = "General.LocalMSPDir (node.toml: msp.dir)";
