@@ -1,21 +1,31 @@
 //! Determines what recovery can use of a replica's stored state.
 //!
-//! A journal is either complete, or so incomplete that the replica may have lost votes that it signed.
+//! A journal is either complete, or so incomplete that the replica may have lost votes that it signed. The
+//! simulator runs these functions too.
 
 use std::sync::Arc;
 
 use mod_smart::{GroupId, InstanceId, Restored};
 
-use crate::checkpoint::{Found, Origin};
+use crate::checkpoint::{CheckpointStore, Found, Origin};
 use crate::disk::Disk;
-use crate::journal::{Journal, JournalError, JournalOptions, Replay};
+use crate::journal::{self, Journal, JournalError, JournalOptions, Replay};
 
 /// Why a journal cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Unusable {
+pub enum Unusable {
+    /// It holds no record: the replica is new, or its disk was lost.
     Empty,
     /// It is damaged, or a part of it is lost.
     Damaged(String),
+}
+
+impl Unusable {
+    /// Other replicas have shown votes of this replica that its journal lacks.
+    #[must_use]
+    pub fn lost_votes() -> Self {
+        Self::Damaged("the journal does not hold all votes of this replica".to_owned())
+    }
 }
 
 /// The instance after which the newest checkpoint was taken, or 0 without one.
@@ -40,7 +50,7 @@ pub fn restored(found: &Found) -> Restored {
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.
-pub(super) fn open(
+pub fn open(
     disk: &Arc<dyn Disk>,
     group: GroupId,
     options: JournalOptions,
@@ -70,6 +80,33 @@ pub(super) fn open(
     Ok(Ok((journal, replay)))
 }
 
+/// Replaces an unusable journal by an empty one. A damaged journal is moved aside, and `on_set_aside` gets its defect
+/// and the prefix of its files. The checkpoint stays, but [`open`] no longer expects its mark.
+///
+/// # Errors
+/// The disk fails.
+pub fn begin_anew(
+    (disk, group, options): (&Arc<dyn Disk>, GroupId, JournalOptions),
+    (checkpoints, newest): (&CheckpointStore, Option<&Found>),
+    unusable: &Unusable,
+    on_set_aside: impl FnOnce(&str, &str),
+) -> anyhow::Result<Journal> {
+    if let Unusable::Damaged(what) = unusable {
+        on_set_aside(what, &journal::set_aside(&**disk, group)?);
+    }
+    if let Some(found) = newest {
+        checkpoints.disown(found)?;
+    }
+    Ok(Journal::open(Arc::clone(disk), group, options, instance_of(newest))?.0)
+}
+
+/// Whether a checkpoint that the replay passed may be saved now. Its mark may have been lost, and is then being written
+/// again; [`open`] would take a checkpoint without its mark for a sign of damage.
+#[must_use]
+pub fn may_save(journal: &Journal, instance: InstanceId) -> bool {
+    journal.reader().has_mark(instance)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -77,7 +114,7 @@ mod tests {
     use mod_smart::{Record, Regency};
 
     use super::*;
-    use crate::checkpoint::{Checkpoint, CheckpointStore};
+    use crate::checkpoint::Checkpoint;
     use crate::disk::MemDisk;
     use crate::journal::set_aside;
 
@@ -120,6 +157,24 @@ mod tests {
         let later = use_of(&disk, Some(&found(20, true))).unwrap_err();
         assert!(matches!(later, Unusable::Damaged(why) if why.contains("after instance 20")));
         assert_eq!(use_of(&disk, Some(&found(20, false))), Ok(3), "a state that was taken over has no mark");
+    }
+
+    #[test]
+    fn a_journal_that_is_begun_anew_is_not_asked_for_the_mark_of_the_old_one() {
+        let (disk, states): (Arc<dyn Disk>, _) = (Arc::new(written()), MemDisk::default());
+        let stored = || CheckpointStore::open(Arc::new(states.clone()), GROUP).unwrap();
+        stored().0.save(&found(20, true).checkpoint).unwrap();
+        let ((store, opened), options) = (stored(), JournalOptions::default());
+        let unusable = open(&disk, GROUP, options, opened.newest.as_ref()).unwrap().err().unwrap();
+        let mut aside = String::new();
+        let note = |_: &str, prefix: &str| aside.push_str(prefix);
+        let mut journal =
+            begin_anew((&disk, GROUP, options), (&store, opened.newest.as_ref()), &unusable, note).unwrap();
+        assert!(aside.starts_with("damaged-") && !may_save(&journal, InstanceId(10)), "{aside}");
+        journal.append(&Record::Readmitted).unwrap();
+        journal.commit().unwrap();
+        drop(journal);
+        assert!(open(&disk, GROUP, options, stored().1.newest.as_ref()).unwrap().is_ok());
     }
 
     #[test]

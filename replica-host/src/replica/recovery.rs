@@ -20,7 +20,7 @@ use super::past::{self, Unusable, instance_of};
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
-use crate::journal::{self, Durability, Journal, JournalOptions, Replay};
+use crate::journal::{Durability, Journal, JournalOptions, Replay};
 use crate::replica::own_votes::LostVotesMarker;
 
 /// The inputs of a recovery.
@@ -75,8 +75,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         let disk = disk(&self.journal_dir)?;
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.is_noted() {
-            let unusable = Unusable::Damaged("the journal does not hold all votes of this replica".to_owned());
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &unusable)?;
+            let restored = self.begin_silent(&disk, (checkpoints, newest), &Unusable::lost_votes())?;
             lost_votes.clear()?;
             return Ok(restored);
         }
@@ -87,9 +86,8 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
                     votes.note_all(&resends);
-                    // The checkpoint's mark may have been lost. It is then being written again.
                     let pending_checkpoint =
-                        pending_checkpoint.filter(|pending| journal.reader().has_mark(pending.checkpoint.instance));
+                        pending_checkpoint.filter(|pending| past::may_save(&journal, pending.checkpoint.instance));
                     tracing::info!(%group, checkpoint = %instance_of(newest.as_ref()), delivered = %replica.delivered(),
                         regency = %replica.regency(), pending = replica.pending().0, "recovered the ordering group");
                     return Ok(Restored {
@@ -120,20 +118,18 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
     ) -> anyhow::Result<Restored<A>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
         match unusable {
-            Unusable::Damaged(what) => {
-                let prefix = journal::set_aside(&**disk, group)?;
-                tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
-                    "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
-            }
+            Unusable::Damaged(_) => {}
             Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
                 checkpoint = %at, "there is a checkpoint but no journal: it was lost, and this replica stays silent until the others have repaired it"),
             Unusable::Empty => tracing::info!(%group,
                 "nothing is stored here: this replica is new, or its disk was lost; it asks the others"),
         }
-        if let Some(found) = &newest {
-            checkpoints.disown(found)?;
-        }
-        let (journal, _) = Journal::open(Arc::clone(disk), group, self.journal_options(), at)?;
+        let on_set_aside = |what: &str, prefix: &str| {
+            tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
+                "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
+        };
+        let place = (disk, group, self.journal_options());
+        let journal = past::begin_anew(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
         let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref())?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);

@@ -16,11 +16,13 @@ use crate::sim::world::World;
 impl World {
     /// Takes the state in its place in the order, to be written later. While one is being written the next is skipped.
     pub fn take_checkpoint(&mut self, place: Place, instance: InstanceId, sessions: Bytes) {
+        let Some(process) = self.nodes[place].process.as_ref().filter(|process| !process.is_saving) else { return };
+        self.save_later(place, Checkpoint { instance, sessions, application: process.application.snapshot() });
+    }
+
+    pub(super) fn save_later(&mut self, place: Place, checkpoint: Checkpoint) {
         let Some(process) = &mut self.nodes[place].process else { return };
-        if std::mem::replace(&mut process.is_saving, true) {
-            return;
-        }
-        let checkpoint = Checkpoint { instance, sessions, application: process.application.snapshot() };
+        process.is_saving = true;
         let saving = Saving { checkpoint };
         self.after_disk(place, |life| Happening::Saved(place, life, Box::new(saving)));
     }

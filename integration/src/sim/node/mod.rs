@@ -7,6 +7,7 @@ pub(crate) mod disk;
 pub(crate) mod ledger;
 pub(crate) mod lifecycle;
 pub(crate) mod perform;
+mod recovery;
 mod sending;
 
 use std::collections::{BTreeMap, VecDeque};
