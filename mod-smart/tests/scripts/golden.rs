@@ -24,9 +24,12 @@ pub fn run(name: &str) {
 /// All scripts by name, in the order in which their numbers tell to read them.
 pub fn files() -> Vec<(String, PathBuf)> {
     let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "tests", "scripts", "golden"].iter().collect();
-    let entries = std::fs::read_dir(folder).expect("the golden folder");
-    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    paths.sort();
+    let list = |folder: PathBuf| {
+        let entries = std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+        entries.map(|entry| entry.expect("a readable folder").path())
+    };
+    let mut paths: Vec<PathBuf> = list(folder).flat_map(list).collect();
+    paths.sort_by(|one, other| one.file_name().cmp(&other.file_name()));
     let name = |path: &PathBuf| Some(path.file_stem()?.to_str()?.split_once('_')?.1.to_owned());
     paths.into_iter().filter_map(|path| Some((name(&path)?, path))).collect()
 }

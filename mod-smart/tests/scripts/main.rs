@@ -1,7 +1,7 @@
 //! Golden scripts: the protocol told by example, and checked word for word.
 //!
-//! Each file in `golden/` is a play on a small stage. A line at the margin makes something happen; the lines indented
-//! under it are what the real core does then. Read the files in the order of the list below. A change of the protocol
+//! `golden/` has a folder of scripts for each topic. A line at the margin makes something happen; the lines indented
+//! under it are what the real core does then. Read the files in the order of their numbers. A change of the protocol
 //! shows as a change of these texts: run with `UPDATE_GOLDEN=1` and look at the difference.
 #![forbid(unsafe_code)]
 #![allow(missing_docs)]
