@@ -1,4 +1,6 @@
-//! Blocks for the ledger's tests: real ones, followed by made ones.
+//! A chain for tests of a ledger: real blocks, followed by made ones.
+//!
+//! The tests of `frontend-shim` include this file by its path, so it names nothing through `crate`.
 
 use bytes::Bytes;
 use fabric_proto::block;
@@ -6,7 +8,7 @@ use fabric_proto::common::{Block, BlockData, BlockHeader, Metadata, MetadataSign
 use fabric_proto::metadata::{block_metadata, metadata_value, signatures_slot};
 use prost::Message;
 
-use crate::ledger::Ledger;
+use super::Ledger;
 
 /// How many real blocks there are.
 pub const REAL: u64 = 5;
