@@ -1,4 +1,4 @@
-//! The chain of one channel on disk, with the signatures that certify its blocks.
+//! The certified chain of one channel on disk.
 //!
 //! The ledger is append-only. A new block must have the next number and name the header hash of the block before it.
 //! Appending a stored block again changes nothing; another block under a used number is a fork and is refused

@@ -1,4 +1,4 @@
-//! Hashing of blocks, with the checks on their entries.
+//! The format of a block, as peers check it.
 //!
 //! A header is hashed and signed as the DER of `SEQUENCE { INTEGER number, OCTET STRING previous_hash, OCTET STRING
 //! data_hash }`, never as protobuf (docs/fabric-contract.md#block-hashes). Data is hashed flat.

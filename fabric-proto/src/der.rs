@@ -1,4 +1,6 @@
-//! DER, the encoding of block headers, ECDSA signatures and X.509 certificates.
+//! DER, the canonical encoding of ASN.1.
+//!
+//! Block headers, ECDSA signatures and X.509 certificates use it.
 //!
 //! Writers produce the shortest form. Readers accept a length only in its shortest form and never beyond the input.
 //! [`Elements`] reads consecutive elements by the rules of Go's parsers. See docs/fabric-contract.md#block-hashes and

@@ -1,4 +1,4 @@
-//! ECDSA signatures in DER, with Fabric's low-S rule: only the smaller of `s` and `n - s` is accepted.
+//! ECDSA signatures as Fabric accepts them: in DER, with an `s` no greater than `n - s` (low-S).
 //!
 //! Lenient parsing follows Go's `encoding/asn1` as Fabric uses it: it ignores bytes after the structure and elements
 //! after `s`, and Fabric verifies the re-encoding of `(r, s)`. See docs/fabric-contract.md#signing and

@@ -1,4 +1,4 @@
-//! An envelope that is decoded once and keeps its original bytes.
+//! A decoded view of an envelope's original bytes.
 //!
 //! The fields that the ordering service needs are in four nested messages. `Envelope::decode` decodes them once and
 //! keeps slices of the received buffer, so hashing and relaying need no copy and no re-encoding. The checks have the

@@ -1,4 +1,4 @@
-//! The corpus, and a fixed number of mutations of it, through every target.
+//! Runs a short, repeatable campaign on every target.
 
 #![allow(clippy::unwrap_used)]
 

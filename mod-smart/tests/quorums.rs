@@ -1,5 +1,7 @@
-//! The arithmetic that the safety argument rests on, over every set: flat views of 1 to 13 replicas, and weighted ones for
-//! up to two faults and three spares; where replicas only crash, flat ones of 1 to 9 and the same weights.
+//! The arithmetic that the safety argument rests on.
+//!
+//! Every set is checked: in flat views of 1 to 13 replicas, and weighted ones for up to two faults and three spares;
+//! where replicas only crash, flat ones of 1 to 9 and the same weights.
 //!
 //! The argument. A decision implies a quorum that made its WRITE certificate durable; all but `f` heads of it are correct.
 //! A new leader waits for `n - f` collects. Each such set holds a correct member of each such quorum, so the certificate is

@@ -1,5 +1,4 @@
-//! Checkpoints on disk: the state after an instance.
-//! Recovery and state transfer start from them.
+//! Checkpoints on disk: the state after an instance, from which this or another replica can continue.
 //!
 //! A checkpoint is one file with the state and, once a quorum has signed that state, a second file with the
 //! certificate. The newest state that verifies is used. The newest two are kept, because the newest may turn out to be

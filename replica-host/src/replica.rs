@@ -1,5 +1,4 @@
-//! Runs one replica.
-//! It recovers from checkpoint and journal, then starts the tasks around the replica.
+//! Runs one replica as a pipeline of tasks, from the state that its disk holds.
 //!
 //! ```text
 //! mesh -> inbound pool -> replica task -> disk thread -> effects task -> application

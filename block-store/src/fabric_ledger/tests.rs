@@ -1,4 +1,4 @@
-//! Valid and malformed block files of Fabric.
+//! Tests of the reader of Fabric's block files.
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;

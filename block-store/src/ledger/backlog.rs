@@ -1,4 +1,4 @@
-//! Blocks that a node has cut and cannot store yet, because blocks before them are missing here.
+//! Blocks that wait to be stored because earlier ones are missing here.
 //!
 //! After a state transfer a node continues from a tip that its ledger has not reached. The blocks that it cuts wait
 //! here. When the bound is exceeded, the oldest is dropped and the tip moves up: other nodes hold that block too, so it

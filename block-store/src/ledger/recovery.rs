@@ -1,4 +1,4 @@
-//! Builds the index when a ledger is opened, from the summaries and the segments that have none.
+//! Builds the index when a ledger is opened. It reads only the segments that have no summary.
 //!
 //! A torn tail of the last segment is cut off and reported. Anything else that is wrong stops the opening with the name
 //! of the file and the offset: continuing would lose blocks that were durable (docs/fabric-contract.md#ledger).

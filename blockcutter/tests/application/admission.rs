@@ -1,4 +1,4 @@
-//! What a replica takes in, and what it refuses before it is held anywhere.
+//! The validation of a request body before a replica holds it.
 
 use blockcutter::config_block::ConfigBlockReject;
 use blockcutter::{Command, CommandReject, EnvelopeReject, Objection, Ordering, Verification, check, command, judge};

@@ -1,4 +1,4 @@
-//! Running ahead of the decisions: the same blocks, earlier; and nothing left of what is taken back.
+//! Speculative execution changes nothing but the time at which a block appears.
 
 use blockcutter::{Ahead, Command, CutBlock, Ordering, Output, command};
 use mod_smart::{InstanceId, Regency, Tentative};

@@ -1,4 +1,4 @@
-//! What changes when a group rises to level 2, and that nothing does before.
+//! The rules of level 2 apply exactly from the instance that raises the level.
 
 use blockcutter::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
 use blockcutter::{Command, Level, Objection, Ordering, Output, RestoreError, SkipReason, Verification, command};

@@ -1,16 +1,19 @@
-//! The ordering application from outside: commands in, blocks and snapshots out.
+//! Tests of the ordering application through its public interface.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod admission;
 mod ahead;
+mod configuration;
 mod corpus;
 mod hand_over;
 #[allow(dead_code, reason = "only requests are sealed here")]
 #[path = "../../../mod-smart/tests/kit/keys.rs"]
 mod keys;
 mod levels;
+mod opening;
 mod ordering;
 mod real_chain;
 mod replication;
 mod succession;
+mod time_to_cut;
 mod world;

@@ -1,4 +1,4 @@
-//! Replicas that order the same bodies agree, also when one of them goes on from a snapshot; and no body stops them.
+//! Replicas that order the same bodies reach the same state, whatever the bodies are, also across a snapshot.
 
 use blockcutter::{Command, Ordering, RestoreError, command};
 use bytes::Bytes;

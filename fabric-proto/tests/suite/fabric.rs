@@ -1,4 +1,4 @@
-//! The blocks and envelopes of two real networks, by name.
+//! The test data from two real networks, by name.
 
 use bytes::Bytes;
 use fabric_proto::{Envelope, common};

@@ -1,4 +1,4 @@
-//! Hostile bytes: every function is total, and what passes a check really has the checked property.
+//! Every function keeps its contract on arbitrary bytes.
 
 use bytes::Bytes;
 use fabric_proto::canonical::{self, CanonicalError};

@@ -1,4 +1,4 @@
-//! Signatures of real orderers verify over our preimages, and ours become what Fabric accepts.
+//! Our signatures are interchangeable with those of real orderers.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Blocks and envelopes made by Fabric itself: ours must read them, write them and hash them alike.
+//! Conformance with test vectors that Fabric itself made.
 
 use bytes::Bytes;
 use fabric_proto::block::{self, SLOT_COUNT, Slot};

@@ -1,4 +1,4 @@
-//! What the `channel` tool reads, and the updates that it makes.
+//! Fuzzes the library of the `channel` tool.
 
 use bytes::Bytes;
 use fabric_channel::authoring::{Outcome as WhatIf, SignedUpdate, UpdateDraft};

@@ -1,29 +1,18 @@
-//! Envelopes and blocks, as bytes and as statements of the orderers that signed them.
+//! Fuzzes the checks on a block from the network.
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
 use fabric_channel::BlockVerifier;
 use fabric_proto::block::check_entries;
-use fabric_proto::common::{Block, Metadata, MetadataSignature};
-use fabric_proto::low_s::{Curve, is_low_s, to_low_s};
+use fabric_proto::canonical;
+use fabric_proto::common::Block;
 use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
-use fabric_proto::{Envelope, canonical};
 use prost::Message as _;
 
 use super::journal::size;
-use crate::fixtures::{CHAIN, CONFIG, ENVELOPE as REAL_ENVELOPE, block};
+use crate::fixtures::{CHAIN, CONFIG};
 use crate::outcome::Outcome;
 use crate::target::{Heap, Seed, Target};
-
-pub const ENVELOPE: Target = Target {
-    name: "envelope",
-    about: "an envelope: the canonical form is one, and canonicalizing keeps payload and signature",
-    run: envelope,
-    seeds: || vec![Seed::new("endorser", REAL_ENVELOPE), Seed::new("config", block(0).entries()[0].to_vec())],
-    heap: Heap::MEDIUM,
-    test_runs: 10_000,
-};
 
 pub const BLOCK: Target = Target {
     name: "block",
@@ -42,44 +31,6 @@ pub const SIGNED_BLOCK: Target = Target {
     heap: Heap::MEDIUM,
     test_runs: 1_500,
 };
-
-pub const LOW_S: Target = Target {
-    name: "low_s",
-    about: "an ECDSA signature: what is normalised is normal, and stays so",
-    run: low_s,
-    seeds: || vec![Seed::new("real", real_signature(1)), Seed::new("another", real_signature(2))],
-    heap: Heap::SMALL,
-    test_runs: 10_000,
-};
-
-fn envelope(input: &[u8]) -> Outcome {
-    let bytes = Bytes::copy_from_slice(input);
-    let is_canonical = canonical::check_canonical(&bytes).is_ok();
-    let canonicalized = canonical::canonicalize(bytes.clone());
-    if is_canonical {
-        assert_eq!(canonicalized.as_ref(), Ok(&bytes));
-    }
-    let decoded = Envelope::decode(bytes.clone());
-    if let Ok(canonicalized) = &canonicalized {
-        assert_eq!(canonical::check_canonical(canonicalized), Ok(()), "canonicalized, and not canonical");
-        if let Ok(decoded) = &decoded {
-            let again = Envelope::decode(canonicalized.clone()).expect("the canonical form decodes too");
-            assert_eq!((again.payload(), again.signature()), (decoded.payload(), decoded.signature()));
-        }
-    }
-    if check_entries(std::slice::from_ref(&bytes)).is_ok() {
-        assert!(is_canonical || decoded.as_ref().is_ok_and(Envelope::is_config), "a block that peers refuse");
-    }
-    match decoded {
-        Ok(envelope) => {
-            assert_eq!(envelope.bytes(), &bytes);
-            assert_eq!(envelope.check_canonical().is_ok(), is_canonical);
-            let header = if envelope.signature_header().is_ok() { "signed" } else { "unsigned" };
-            Outcome::accepted(format_args!("{header}, {}", if is_canonical { "canonical" } else { "not canonical" }))
-        }
-        Err(error) => Outcome::refused(error),
-    }
-}
 
 fn any_block(input: &[u8]) -> Outcome {
     let block = match Block::decode(input) {
@@ -123,25 +74,4 @@ fn signed_block(input: &[u8]) -> Outcome {
     Outcome::accepted(if block == real { "as it was" } else { "with other details" })
 }
 
-fn low_s(input: &[u8]) -> Outcome {
-    let outcomes = [Curve::P256, Curve::P384].map(|curve| {
-        let normal = to_low_s(curve, input);
-        assert_eq!(normal.is_ok(), is_low_s(curve, input).is_ok());
-        if let Ok(normal) = &normal {
-            assert_eq!(is_low_s(curve, normal), Ok(true));
-            assert_eq!(to_low_s(curve, normal).as_ref(), Ok(normal));
-        }
-        Outcome::from(normal.map(|normal| if normal == input { "as it was" } else { "normalised" }))
-    });
-    let [p256, p384] = outcomes;
-    p256.and(&p384)
-}
-
 static VERIFIER: LazyLock<BlockVerifier> = LazyLock::new(|| BlockVerifier::new(&CONFIG));
-
-/// The first signature of a real block.
-fn real_signature(number: usize) -> Vec<u8> {
-    let metadata = block(number).metadata.unwrap_or_default();
-    let Metadata { signatures, .. } = parse_signatures_slot(&metadata).expect("a real block");
-    signatures.first().map(|MetadataSignature { signature, .. }| signature.to_vec()).unwrap_or_default()
-}

@@ -1,4 +1,4 @@
-//! What a channel's configuration says: the block, its parts, and the identities in it.
+//! Fuzzes the parsing of a channel's configuration, at each of its layers.
 
 use block_store::group::ordering_group;
 use blockcutter::config_block::ConfigBlock;

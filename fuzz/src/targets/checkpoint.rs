@@ -1,4 +1,4 @@
-//! The small files beside the journal: checkpoints and the credentials of frontends.
+//! Fuzzes the files of the checkpoint store.
 
 use std::sync::{Arc, LazyLock};
 
@@ -6,13 +6,10 @@ use bytes::Bytes;
 use mod_smart::checkpoint::join_state;
 use mod_smart::codec::{Reader, Writer};
 use mod_smart::{InstanceId, Manifest, StableCheckpoint};
-use orderer_node::keys::NodeKeyring;
-use orderer_node::sessions::credential_store::CredentialStore;
 use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, Origin};
 use replica_host::disk::{Disk as _, MemDisk};
 
 use super::journal::size;
-use super::mesh::{credential, keyring};
 use super::protocol::certificate_of_checkpoint;
 use crate::damage::{Damage, Files, scripts};
 use crate::fixtures::GROUP;
@@ -53,18 +50,6 @@ pub const DAMAGE: Target = Target {
     seeds: scripts,
     heap: Heap { base: 64 << 10, per_byte: 96 },
     test_runs: 10_000,
-};
-
-pub const CREDENTIALS: Target = Target {
-    name: "credential_file",
-    about: "the credentials of frontends under a right checksum: only genuine ones are believed",
-    run: credentials,
-    seeds: || {
-        let genuine = credential(1);
-        vec![Seed::new("none", credential_body(&[])), Seed::new("one", credential_body(&[genuine]))]
-    },
-    heap: Heap::MEDIUM,
-    test_runs: 5_000,
 };
 
 fn file(input: &[u8]) -> Outcome {
@@ -148,22 +133,6 @@ fn check_kept(store: &CheckpointStore, expected: &[Checkpoint]) {
     }
 }
 
-fn credentials(input: &[u8]) -> Outcome {
-    let disk = MemDisk::default();
-    disk.plant("credentials", &sealed::summed_before(input));
-    let keyring: NodeKeyring = keyring();
-    match CredentialStore::open(Arc::new(disk), GROUP, &keyring) {
-        Ok(_) => {
-            let believed = keyring.credentials();
-            for credential in &believed {
-                credential.verify(GROUP).expect("a credential is believed that does not verify");
-            }
-            Outcome::accepted(if believed.is_empty() { "nobody is believed" } else { "some are believed" })
-        }
-        Err(error) => Outcome::refused(error),
-    }
-}
-
 fn checkpoint(instance: u64) -> Checkpoint {
     let fill = |length: usize| Bytes::from(vec![instance as u8; length]);
     Checkpoint { instance: InstanceId(instance), sessions: fill(60), application: fill(900) }
@@ -230,13 +199,3 @@ const STATE: &str = "checkpoint";
 const STABLE: &str = "stable";
 /// Bytes before the content of either.
 const HEAD_BYTES: usize = 64;
-
-/// The file of credentials without its checksum.
-fn credential_body(credentials: &[replica_host::keys::frontend::Credential]) -> Vec<u8> {
-    let mut writer = Writer::default();
-    writer.raw(b"frontds1");
-    writer.raw(&GROUP.0);
-    writer.count(credentials.len());
-    credentials.iter().for_each(|credential| credential.encode(&mut writer));
-    writer.finish().to_vec()
-}

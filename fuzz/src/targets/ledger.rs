@@ -1,16 +1,16 @@
-//! The ledger: blocks as they come in, and its files as they are found; and the files that Fabric's orderers leave behind.
+//! Fuzzes the storage of blocks.
+
+pub mod fabric;
 
 use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use block_store::fabric_ledger::FabricBlocks;
 use block_store::ledger::{Ledger, LedgerError, LedgerOptions, StoredBlock};
 use bytes::Bytes;
 use fabric_proto::common::Block;
 use fabric_proto::metadata;
 use prost::Message as _;
-use prost::encoding::encode_varint;
 use tempfile::TempDir;
 
 use super::journal::size;
@@ -59,15 +59,6 @@ pub const DAMAGE: Target = Target {
     test_runs: 1_000,
 };
 
-pub const FABRIC_FILE: Target = Target {
-    name: "fabric_block_file",
-    about: "a block file of Fabric's orderers: one that ends earlier lacks blocks at its end, and shows no others",
-    run: fabric_file,
-    seeds: || vec![Seed::new("chain", [1, 2, 3].map(|number| as_fabric_stores(&block(number))).concat())],
-    heap: Heap::LARGE,
-    test_runs: 4_000,
-};
-
 fn block_and_certificate(input: &[u8]) -> Outcome {
     let parts = sealed::parts(input);
     let [encoded, rest @ ..] = &parts[..] else { return Outcome::refused("nothing") };
@@ -112,20 +103,6 @@ fn records(input: &[u8]) -> Outcome {
     let folder = scratch();
     fs::write(folder.path().join(SEGMENT), sealed::ledger(&split.collect::<Vec<_>>())).expect("a folder to write to");
     Outcome::from(open_and_read(folder.path()).map(|blocks| size(blocks.len())))
-}
-
-fn fabric_file(input: &[u8]) -> Outcome {
-    let folder = scratch();
-    let read = |bytes: &[u8]| {
-        fs::write(folder.path().join(FABRIC_FIRST_FILE), bytes).expect("a folder to write to");
-        let mut blocks = Vec::new();
-        let end = FabricBlocks::open(folder.path()).try_for_each(|block| block.map(|block| blocks.push(block)));
-        (blocks, end)
-    };
-    let (blocks, end) = read(input);
-    let (earlier, _) = read(&input[..input.len() / 2]);
-    assert!(blocks.starts_with(&earlier), "a file that ends earlier shows other blocks");
-    Outcome::from(end.map(|()| size(blocks.len())))
 }
 
 fn damage(input: &[u8]) -> Outcome {
@@ -225,25 +202,6 @@ fn as_first(encoded: &[u8]) -> Vec<u8> {
     block.encode_to_vec()
 }
 
-/// A block as Fabric's orderers write it (`common/ledger/blkstorage`): everything with its length or count before it.
-fn as_fabric_stores(block: &Block) -> Vec<u8> {
-    let with_length = |out: &mut Vec<u8>, bytes: &[u8]| {
-        encode_varint(bytes.len() as u64, out);
-        out.extend(bytes);
-    };
-    let (header, metadata) = (block.header.clone().unwrap_or_default(), block.metadata.clone().unwrap_or_default());
-    let (mut content, mut stored) = (Vec::new(), Vec::new());
-    encode_varint(header.number, &mut content);
-    with_length(&mut content, &header.data_hash);
-    with_length(&mut content, &header.previous_hash);
-    for list in [block.entries(), &metadata.metadata] {
-        encode_varint(list.len() as u64, &mut content);
-        list.iter().for_each(|entry| with_length(&mut content, entry));
-    }
-    with_length(&mut stored, &content);
-    stored
-}
-
 /// The same block once more, as the next one.
 fn following(first: &StoredBlock) -> Option<Bytes> {
     let mut block = Block::decode(first.encoded()).ok()?;
@@ -262,7 +220,5 @@ pub fn scratch() -> TempDir {
     folder.expect("a place for temporary files")
 }
 
-/// Of the folder of a chain.
-const FABRIC_FIRST_FILE: &str = "blockfile_000000";
 const SEGMENT: &str = "blocks-000000.seg";
 const SEGMENT_BYTES: u64 = 40 << 10;

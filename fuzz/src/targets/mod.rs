@@ -2,16 +2,22 @@
 
 mod authoring;
 mod block;
+mod block_fetch;
 mod channel;
 mod checkpoint;
 mod command;
+mod credentials;
+mod envelope;
+mod framing;
 mod grpc;
 mod journal;
 mod ledger;
+mod low_s;
 mod mesh;
 mod protocol;
 mod rules;
 mod session;
+mod snapshot;
 mod update;
 
 use crate::target::Target;
@@ -30,13 +36,13 @@ pub const TARGETS: &[Target] = &[
     checkpoint::FILE,
     checkpoint::CERTIFICATE,
     checkpoint::DAMAGE,
-    checkpoint::CREDENTIALS,
+    credentials::CREDENTIALS,
     command::BODY,
-    command::SNAPSHOT,
-    block::ENVELOPE,
+    snapshot::SNAPSHOT,
+    envelope::ENVELOPE,
     block::BLOCK,
     block::SIGNED_BLOCK,
-    block::LOW_S,
+    low_s::LOW_S,
     channel::CONFIG_BLOCK,
     channel::CONFIG,
     channel::IDENTITY,
@@ -55,9 +61,9 @@ pub const TARGETS: &[Target] = &[
     update::FILTERS,
     authoring::READER,
     authoring::COMPUTED,
-    session::FRAMING,
+    framing::FRAMING,
     session::FRAME,
-    session::READING,
+    block_fetch::READING,
     mesh::FRAME,
     grpc::ADMISSION,
     grpc::BROADCAST,
@@ -65,5 +71,5 @@ pub const TARGETS: &[Target] = &[
     ledger::BLOCK,
     ledger::RECORDS,
     ledger::DAMAGE,
-    ledger::FABRIC_FILE,
+    ledger::fabric::FABRIC_FILE,
 ];

@@ -1,4 +1,4 @@
-//! The messages and records of the protocol.
+//! Fuzzes the decoders of `mod-smart`.
 //!
 //! One value has one encoding, so accepted input encodes to the same bytes again.
 

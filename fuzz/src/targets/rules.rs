@@ -1,4 +1,4 @@
-//! The rules of a channel in bytes: trees, policies, MSPs, revocation lists, and blocks in the style of v2.5.
+//! Fuzzes the evaluation of a channel's rules.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Configuration updates: what a frontend is sent, and what a replica is asked to vote for.
+//! Fuzzes the validation of configuration updates.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The wall clocks of nodes and frontends, which number sessions and may be years apart.
+//! The wall clocks that number sessions. Those of two machines may be years apart.
 
 use fastrand::Rng;
 use mod_smart::limits::SESSION_LEAP_MAX;

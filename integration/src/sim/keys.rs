@@ -1,4 +1,4 @@
-//! Fast fake keys for the simulator, the laboratory and the cost test.
+//! Fast fake keys for runs in virtual time.
 //!
 //! A signature is a keyed 64-bit checksum. A liar cannot sign without the key, because no key is ever sent. The scheme
 //! has no cryptographic strength.

@@ -1,4 +1,4 @@
-//! The simulated network: each direction of each link has its own delay and faults.
+//! The simulated network, in which each direction of each link behaves on its own.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! The record of a run: a hash that two runs of a seed must agree on, with optional readable lines.
+//! The record of a run.
+//!
+//! Two runs of a seed must agree on its hash. Readable lines are kept on request.
 
 use std::collections::VecDeque;
 use std::fmt;

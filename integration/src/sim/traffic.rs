@@ -6,7 +6,7 @@ use mod_smart::{Event, Message, ReplicaId, Request, Sealed};
 
 use super::checkers::{Health, Observation};
 use super::keys::{Keys, checksum};
-use super::node::describe;
+use super::node::describe::describe;
 use super::plan::GROUP;
 use super::queue::{Frame, Happening, Place};
 use super::world::World;

@@ -1,4 +1,4 @@
-//! The state of a simulated world, with its event loop.
+//! The simulated world, which advances one event at a time.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,4 +1,4 @@
-//! Cheap fake keys: a signature is a checksum over the signer's id and the message. No test forges one.
+//! Cheap fake keys, whose signatures are checksums. No test forges one.
 
 use bytes::Bytes;
 use mod_smart::{

@@ -1,4 +1,4 @@
-//! Model 4: the body of a request. When it must be durable, and what SUCCESS promises.
+//! Model 4: when the body of a request must be durable for SUCCESS to keep its promise.
 //!
 //! One request, one instance, three correct replicas and a liar that votes and answers `Held` but keeps no body. Frontends
 //! send the body to whom they like. A power cut takes what is in memory, everywhere at once; votes and answers that have

@@ -1,4 +1,4 @@
-//! Explores every reachable state of a model, breadth first, and shows the shortest way to a state that breaks it.
+//! Searches a model breadth first for the shortest way to a state that breaks it.
 //!
 //! Two questions can be asked. [`explore`]: can a state be reached that breaks a property? [`always_possible`]: can a
 //! state be reached from which correct replicas alone can no longer reach a goal? A search either finishes, and then has

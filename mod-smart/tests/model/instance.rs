@@ -1,4 +1,4 @@
-//! Model 1: one instance over several regencies. Selection, certificates, decisions and tentative signatures.
+//! Model 1: one instance over several regencies.
 //!
 //! *State.* For every correct replica: its regency, and per epoch what it wrote, which certificate it holds durably and
 //! what it accepted. Messages are never lost and never used up: they are a function of that history, so every delay,

@@ -1,4 +1,4 @@
-//! Model 7: STOP. Who can start a regency change, and whether all follow.
+//! Model 7: the agreement on a regency change by STOP messages.
 //!
 //! Three correct replicas whose timers may expire, and a liar that sends STOP to whom it likes. *Properties.* No regency is
 //! installed unless the timer of a correct replica expired; when one correct replica has installed it, the correct replicas

@@ -1,4 +1,4 @@
-//! Model 8: a channel moves from group to group, S1 -> S2 -> S1, and the returning set is a new group.
+//! Model 8: a channel moves from group to group, S1 -> S2 -> S1, where the returning set is a new group.
 //!
 //! *State.* What each group decided, in order: requests of the channel, or its move to the next group; and for two correct
 //! replicas, members of all three groups, how far each came, by which proofs, and which log of the channel it executed.

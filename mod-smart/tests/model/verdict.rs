@@ -1,4 +1,4 @@
-//! What the tests say about a search: it held, or it was broken, with the evidence printed.
+//! Assertions on the result of a search, which print their evidence.
 
 use crate::explorer::{CounterExample, Coverage};
 

@@ -1,4 +1,6 @@
-//! The form of a script: prose after `#`, commands at the margin, and indented under each command what came of it.
+//! Checks a script against its file.
+//!
+//! Prose follows `#`, commands stand at the margin, and the result of each command is indented under it.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Golden scripts: the protocol told by example, and checked word for word.
+//! Golden scripts: examples of the protocol whose traces are compared word for word.
 //!
 //! `golden/` has a folder of scripts for each topic. A line at the margin makes something happen; the lines indented
 //! under it are what the real core does then. Read the files in the order of their numbers. A change of the protocol

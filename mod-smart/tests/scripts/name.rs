@@ -1,4 +1,4 @@
-//! What requests are called, and who sends them.
+//! The names by which scripts refer to requests.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! One replica on the stage, with every action put into words.
+//! One replica on the stage, which puts its actions into words.
 
 use bytes::Bytes;
 use mod_smart::limits::STATE_CHUNK_BYTES;

@@ -1,6 +1,8 @@
-//! The short notation of the traces: `PROPOSE i1 e0 [a b]` is the proposal of the requests `a` and `b` for instance 1 in
-//! epoch 0. A request is called by a letter or a number; a batch by its requests in brackets, also where only its digest
-//! travels. Numbers that follow each other are told by the first and the last one: `[a 1..66]`.
+//! The short notation of the traces.
+//!
+//! `PROPOSE i1 e0 [a b]` is the proposal of the requests `a` and `b` for instance 1 in epoch 0. A request is called by
+//! a letter or a number; a batch by its requests in brackets, also where only its digest travels. Numbers that follow
+//! each other are told by the first and the last one: `[a 1..66]`.
 
 use std::collections::BTreeMap;
 

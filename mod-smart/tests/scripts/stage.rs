@@ -1,4 +1,4 @@
-//! The stage: replicas, the links between them, and a clock that the script moves.
+//! The stage: a group in which only what the script commands happens.
 //!
 //! A message waits on its link until the script lets it arrive. What a replica says to itself arrives at once, and so does
 //! what its disk answers. Statements of standing (STATUS) wait aside, only the newest one of each link, until they are named.

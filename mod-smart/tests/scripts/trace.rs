@@ -1,4 +1,4 @@
-//! What a command brought about, as lines to read: who heard what, and what it did then.
+//! The effects of a command as lines to read.
 
 use mod_smart::ReplicaId;
 

@@ -1,4 +1,4 @@
-//! A second specification of the synchronization phase, with a checker of its own.
+//! Model-checks a second specification of the synchronization phase.
 //!
 //! [`synchronization`] is written from the text of `docs/internals/leader-change.md` and the thesis and uses nothing of
 //! this crate, nor of the model beside it: read it and the text side by side. `stateright` explores all states within

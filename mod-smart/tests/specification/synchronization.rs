@@ -1,5 +1,6 @@
-//! The synchronization phase as `docs/internals/leader-change.md` states it, with as much of the normal phase as it
-//! needs.
+//! The synchronization phase as `docs/internals/leader-change.md` states it.
+//!
+//! Of the normal phase it models only what that needs.
 //!
 //! *What is said exists.* No message is on its way: whoever could hear something may act on it at once, late or never. The liar
 //! signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.

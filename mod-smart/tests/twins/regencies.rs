@@ -1,4 +1,4 @@
-//! Schedules of regencies: in each, one process may come further than all others, and then the next one begins.
+//! Schedules of regencies: in each, one process may come further than all others before the next one begins.
 //!
 //! A parted network loses everything that crosses it, of whatever kind. So whoever hears a proposal also hears the votes, and
 //! what one process knows its neighbours know a moment later. Between two regencies that is not all that can happen: a

@@ -1,4 +1,4 @@
-//! Schedules, and the numbering of all of them.
+//! The numbered space of schedules.
 //!
 //! Two schedules *mirror* each other if they differ by the places of the copies only: which of the two is on which side in
 //! each round. The copies run the same code from the same start, so what happens in the one happens in the other, but for

@@ -1,4 +1,4 @@
-//! Watches every process, and knows what is wrong.
+//! Checks the actions of every process for violations.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

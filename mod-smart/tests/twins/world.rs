@@ -1,5 +1,6 @@
-//! The processes of one schedule, and the network between them. Nothing is left to chance: every message takes as long as
-//! its link does, and all clocks are one.
+//! Runs one schedule.
+//!
+//! Nothing is left to chance: every message takes as long as its link does, and all clocks are one.
 //!
 //! A message arrives if its two ends are on one side when it leaves and when it should arrive; otherwise it is lost. What
 //! is addressed to a replica reaches whichever copies of it are there. A process has no link to itself: what it says to

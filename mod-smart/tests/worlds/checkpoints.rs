@@ -1,4 +1,4 @@
-//! Checkpoints: agreed by a quorum, the journal cut behind them, and whoever has another state named.
+//! The agreement on checkpoints.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Groups whose replicas only crash: no WRITEs, a majority decides, and everything that holds elsewhere holds here.
+//! Groups whose replicas only crash keep every guarantee without WRITEs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The bytes of every message and record, pinned: other releases send them, and journals hold them.
+//! Pins the encoding of the protocol, because other releases must read it.
 //!
 //! In the notation, `8:4` is the number 4 in eight bytes, and `aa*32` is 32 bytes of `0xaa`.
 

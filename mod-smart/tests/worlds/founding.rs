@@ -1,4 +1,4 @@
-//! The first start of a group, complete or not, and of members that come later.
+//! The first start of a group's members, in any order.
 
 use std::time::Duration;
 

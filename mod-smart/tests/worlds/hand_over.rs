@@ -1,4 +1,4 @@
-//! A leader hands over to a named replica, and the order in which leaders take turns.
+//! The choice of the next leader when none is suspected.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The normal phase under good and bad weather: order, de-duplication, loss, restarts, missing bodies, liars.
+//! The normal phase, also under faults that need no new leader.
 
 use std::time::Duration;
 

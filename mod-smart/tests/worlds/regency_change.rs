@@ -1,4 +1,4 @@
-//! The synchronization phase under good and bad weather: leaders that die, stay mute, come back, or are too slow.
+//! The synchronization phase: leaders that die, stay mute, come back, or are too slow.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Tentative delivery: before the decision, taken back if it must be, and never against what a quorum was told.
+//! Tentative delivery never takes back what a quorum has delivered.
 
 use std::time::Duration;
 

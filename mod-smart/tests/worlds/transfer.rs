@@ -1,4 +1,4 @@
-//! Taking over a state that the log no longer leads to: from several replicas, in spite of liars, crashes and newer states.
+//! State transfer to a replica that lags further than the others' logs reach.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A disk in memory that loses what was not synced, for tests and simulation.
+//! A disk in memory that loses what was not synced, to simulate crashes.
 //!
 //! Every file has two contents, what a reader sees and what would survive a loss of power; so has the list of names. A
 //! crash puts the second in place of the first, except for the parts a caller picks to survive, sector by sector: disks

@@ -1,4 +1,4 @@
-//! The payload of a frame: a record, and for a decision the positions of its bodies.
+//! The payload of a frame: one record. That of a decision also locates its bodies.
 //!
 //! ```text
 //! count u32 | count x (segment u32, offset u32, length u32) | mod_smart::Record

@@ -1,4 +1,4 @@
-//! The journal: the write-ahead log of this replica's votes, promises and decisions, durable before they are sent.
+//! The journal: the write-ahead log of everything that this replica must remember before it sends a message.
 //!
 //! Records ([`mod_smart::Record`]) are appended to segments, `journal-000000.log` and so on. [`Journal::append`]
 //! collects, [`Journal::commit`] makes everything collected durable with one write and one sync (group commit). A

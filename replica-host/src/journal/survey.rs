@@ -1,4 +1,6 @@
-//! The first pass over a journal, which verifies it, cuts off a torn tail and builds the index.
+//! The first pass over a journal, which establishes what it holds.
+//!
+//! It verifies every record, cuts off a torn tail and builds the index.
 //!
 //! It also finds the bodies to replay into a replica that starts from a checkpoint: those that no decision up to the
 //! checkpoint has settled. They may be anywhere. All other records are always replayed.

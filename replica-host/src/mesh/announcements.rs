@@ -1,4 +1,4 @@
-//! What members tell each other besides consensus messages and vote keys. The application decides what that is.
+//! The application's own messages between members, which the mesh carries without reading them.
 
 use std::fmt::Debug;
 

@@ -1,4 +1,6 @@
-//! Sends a peer the frontends and vote keys that it has not received on this connection.
+//! Sends a peer the keys that it has not received on this connection.
+//!
+//! They are the members' vote keys and the frontends' credentials.
 //!
 //! Only nodes of earlier versions need the frontends, because they accept no others. They take one credential per
 //! frontend and reject a second, so only one is sent; any one makes them accept the frontend's seals.

@@ -1,4 +1,4 @@
-//! Meshes of three replicas over loopback TLS: order, reconnection, strangers, garbage, and a peer that does not read.
+//! Tests of meshes of three replicas over loopback TLS.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! The rules for a replica's actions that need no I/O, shared by this crate and by simulations of it.
+//! The rules for a replica's actions that need no I/O, so that simulations can share them.
 //!
 //! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each
 //! batch durable, and then performs the rest in order. It sends messages with [`Links::send`].

@@ -1,4 +1,4 @@
-//! The requests that a replica submits as a client of its own group, for the application's timers and instructions.
+//! The requests that a replica submits for its application, as a client of its own group.
 //!
 //! Like any client it numbers its requests, and its window of sequence numbers advances with the lowest unordered one.
 //! A used number that no replica holds would block all later ones until the process ends. So a request counts as

@@ -1,4 +1,4 @@
-//! A second application on the host: a counter, replicated over real links and real files.
+//! A second application on the host: a counter, replicated with real I/O.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! What the tests of this crate order: real blocks and envelopes of a Fabric network, and small ones made up here.
+//! The inputs that the tests of this crate share.
 #![allow(dead_code, clippy::unwrap_used)]
 
 use std::time::Duration;

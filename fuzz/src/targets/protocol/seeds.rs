@@ -1,4 +1,4 @@
-//! A message and a record of every kind, written byte by byte: certificates can be collected by the core alone.
+//! Seeds for the decoders of `mod-smart`, written byte by byte because only the core can collect certificates.
 //!
 //! The tags are those of `mod-smart/src/codec/table.rs`.
 

@@ -1,5 +1,7 @@
-//! *Attack.* Asks for cuts that are not due: of the open block, of later ones and of impossible ones, repeatedly, in
-//! session after session, under the names of all liars.
+//! *Attack.* Asks for cuts that are not due.
+//!
+//! It asks for cuts of the open block, of later ones and of impossible ones, repeatedly, in session after session,
+//! under the names of all liars.
 //!
 //! *Defence.* A cut needs `f + 1` distinct replicas that ask for the open block's number, so liars alone never cause
 //! one; other numbers are dropped. A client's sessions and windows are bounded, and it fills only its own share of a

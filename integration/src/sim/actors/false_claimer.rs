@@ -1,6 +1,8 @@
-//! *Attack.* Sends false STATUS messages: distant regencies, instances and wanted regencies; decision times that would
-//! stretch every timeout or shrink it to nothing; a claim to wait for the SYNC, to have it sent repeatedly; a claim to
-//! be silent, to force a leader change for a needless readmission.
+//! *Attack.* Sends false STATUS messages.
+//!
+//! They name distant regencies, instances and wanted regencies; decision times that would stretch every timeout or
+//! shrink it to nothing; a claim to wait for the SYNC, to have it sent repeatedly; a claim to be silent, to force a
+//! leader change for a needless readmission.
 //!
 //! *Defence.* No claim of a single replica has an effect: a regency needs a SYNC, a wanted regency counts as one
 //! replica, deliveries come with proofs, the `f + 1`-th smallest decision time is used, and a readmission is granted

@@ -1,5 +1,7 @@
-//! *Attack.* Votes prematurely: ACCEPT without a certificate, votes for batches that were not proposed, votes and
-//! proposals for instances and epochs that have not begun, and two votes at once.
+//! *Attack.* Votes prematurely.
+//!
+//! It sends ACCEPT without a certificate, votes for batches that were not proposed, votes and proposals for instances
+//! and epochs that have not begun, and two votes at once.
 //!
 //! *Defence.* A vote is only one signature towards a quorum, and only the first of its kind counts. Early messages wait
 //! in a few slots per sender. A proposal counts only from the leader of its epoch.

@@ -1,4 +1,6 @@
-//! The liars, one per file. Each file describes the attack, its source and the protocol's defence.
+//! The liars, one per file.
+//!
+//! Each file describes the attack, its source and the protocol's defence.
 //!
 //! Liars collude: each holds the keys of all, and `tools::sides` lets them equivocate alike without communicating.
 

@@ -1,5 +1,7 @@
-//! *Attack.* Replays what it sent or received: to other replicas, in later regencies, in any order, much delayed, and
-//! old proposals under a new epoch.
+//! *Attack.* Replays old messages.
+//!
+//! It replays what it sent or received: to other replicas, in later regencies, in any order, much delayed, and old
+//! proposals under a new epoch.
 //!
 //! *Defence.* A message is either bound to its instance, epoch, regency and sender by a signature, or is an idempotent
 //! request. Nothing is counted twice, and outdated messages are ignored.

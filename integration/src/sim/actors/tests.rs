@@ -1,4 +1,4 @@
-//! Tests the liars without a world: their names are unique, and they hold only the coalition's keys.
+//! Tests of the liars that need no world.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Builds the simulated channel from a real genesis block, with a small batch size.
+//! Derives the simulated channel from a real genesis block.
 
 use std::cell::RefCell;
 

@@ -1,4 +1,6 @@
-//! Queues stay within their bounds, and no replica is in a livelock.
+//! Resource use is bounded.
+//!
+//! That covers the size of every queue, and the steps that a replica takes without time passing (livelock).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Proofs and certificates rest on votes that were really cast.
+//! Every set of signatures rests on votes that were really cast.
 //!
 //! Every decision has a proof that verifies, and each honest vote in it was cast. Every certified block has a quorum of
 //! signers, at least one of them correct. Under the crash fault model no WRITE is sent, and one signer of a block is

@@ -1,4 +1,4 @@
-//! A replica sends nothing before its records are durable, and never contradicts itself after a restart.
+//! Whatever a replica has sent is durable, so it never contradicts itself after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,6 @@
-//! After the faults end, all correct participants reach the same state in bounded time, with every request ordered.
+//! After the faults end, the run settles in bounded time.
+//!
+//! All correct participants then have the same state, in which every request is ordered.
 
 use super::{Checker, Observation, Scene};
 

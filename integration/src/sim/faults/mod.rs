@@ -1,4 +1,4 @@
-//! What disturbs a run besides liars: injected faults, hand-overs and rolling upgrades.
+//! What disturbs a run besides liars.
 
 mod early_disk_loss;
 mod hand_overs;

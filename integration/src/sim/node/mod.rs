@@ -1,8 +1,9 @@
-//! A simulated node: its disks, which survive a restart, with its process.
+//! The state of a simulated node. Only its disks survive a restart.
 
 pub(crate) mod application;
 mod blocks;
 mod checkpoints;
+pub(crate) mod describe;
 pub(crate) mod disk;
 pub(crate) mod ledger;
 pub(crate) mod lifecycle;
@@ -15,8 +16,7 @@ use std::time::Duration;
 
 use mod_smart::allowance::Allowance;
 use mod_smart::own_votes::OwnVotes;
-use mod_smart::synchronization::Claim;
-use mod_smart::{Action, Event, Message, Record, Replica, ReplicaId, Request, Sealed, Time};
+use mod_smart::{Action, Event, Record, Replica, ReplicaId, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::journal::{Journal, JournalReader};
 use replica_host::replica::actions::split;
@@ -164,59 +164,5 @@ impl Process {
     /// Queues the actions of one step for the disk.
     pub fn enqueue(&mut self, actions: Vec<Action>) {
         self.waiting.extend(split(actions).into_iter().flatten());
-    }
-}
-
-/// A message in a few words, for the trace.
-pub(crate) fn describe(message: &Message) -> String {
-    match message {
-        Message::Propose(propose) => {
-            format!(
-                "PROPOSE i{} e{} {} [{}]",
-                propose.instance,
-                propose.epoch,
-                propose.digest(),
-                propose.requests.len()
-            )
-        }
-        Message::Vote(signed) => {
-            let vote = signed.vote;
-            format!("{} i{} e{} {}", format!("{:?}", vote.kind).to_uppercase(), vote.instance, vote.epoch, vote.digest)
-        }
-        Message::Status(status) => format!(
-            "STATUS r{} wants {} delivered {}{}{}",
-            status.regency,
-            status.wants,
-            status.delivered,
-            if status.is_synced { "" } else { " unsynced" },
-            if status.is_silent { " silent" } else { "" }
-        ),
-        Message::FetchBodies(digests) => format!("fetch bodies [{}]", digests.len()),
-        Message::Bodies(bodies) => format!("bodies [{}]", bodies.len()),
-        Message::Offer(requests) => format!("OFFER [{}]", requests.len()),
-        Message::FetchDecisions(from) => format!("fetch decisions from {from}"),
-        Message::Decisions(decisions) => {
-            let span = decisions.first().zip(decisions.last());
-            let span = span.map(|(a, b)| format!("{}..{}", a.proof.instance(), b.proof.instance()));
-            format!("decisions {}", span.unwrap_or_default())
-        }
-        Message::Stop(regency) => format!("STOP r{regency}"),
-        Message::StopData(signed) => {
-            let data = &signed.data;
-            let claims = data.claims.iter().map(|claim| match claim {
-                Claim::Written(written) => format!(" written i{} e{}", written.instance(), written.epoch()),
-                Claim::Decided(proof) => format!(" decided i{} e{}", proof.instance(), proof.epoch()),
-            });
-            format!("STOPDATA r{} delivered {}{}", data.regency, data.delivered.instance(), claims.collect::<String>())
-        }
-        Message::Sync(sync) => format!("SYNC r{} [{}]", sync.regency, sync.collects.len()),
-        Message::FetchBatch(instance, digest) => format!("fetch batch i{instance} {digest}"),
-        Message::Batch(instance, requests) => format!("batch i{instance} [{}]", requests.len()),
-        Message::Checkpoint(signed) => format!("CHECKPOINT {} {}", signed.vote.instance, signed.vote.digest),
-        Message::Stable(checkpoint, _) => format!("stable {}", checkpoint.instance()),
-        Message::FetchChunk(instance, index) => format!("fetch chunk {instance}/{index}"),
-        Message::Chunk(instance, index, bytes) => format!("chunk {instance}/{index} [{}]", bytes.len()),
-        Message::Probe(nonce) => format!("PROBE {nonce:x}"),
-        Message::ProbeReply(reply) => format!("probe reply delivered {}", reply.delivered.instance()),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mod_smart::{Answer, Client, Digest, Event, Message, Recipients, ReplicaId, Request, RequestId, Sealed, Statement};
 use replica_host::replica::actions::{Links, Peers};
 
-use super::describe;
+use super::describe::describe;
 use super::lifecycle::TICK;
 use crate::sim::actor::{Actor, BlockPush, Hand, Outgoing};
 use crate::sim::checkers::{Health, Observation};

@@ -1,5 +1,6 @@
-//! An hour at twice the load that the group carries: requests wait long, the frontends refuse what finds no room, and no
-//! replica asks for another leader.
+//! An hour at twice the load that the group carries.
+//!
+//! Requests wait long, the frontends refuse what finds no room, and no replica asks for another leader.
 
 use std::time::Duration;
 

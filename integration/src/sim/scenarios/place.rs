@@ -1,4 +1,4 @@
-//! The environment of the scenarios: a fault-free group across a continent, with small batches.
+//! The environment of the scenarios: a fault-free group across a continent.
 
 use std::time::Duration;
 

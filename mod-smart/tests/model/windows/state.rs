@@ -1,4 +1,4 @@
-//! The state of model 2, and what can happen in it.
+//! The state space of model 2.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The SYNC of model 2: what its collects prove delivered, which instances it carries over, and what binds each.
+//! The selection rule of model 2: what a SYNC means for each instance.
 
 use std::cmp::Ordering;
 

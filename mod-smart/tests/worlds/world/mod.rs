@@ -1,4 +1,4 @@
-//! A small deterministic world for the core: every message is bytes, every delay and loss comes from one seed.
+//! A small world for the core, in which every message is bytes. One seed determines the whole run.
 
 mod application;
 mod shell;

@@ -1,4 +1,4 @@
-//! Torn ends are cut off; everything else that is not as it was written is named and left alone.
+//! A torn end is told from damage: only the former is cut off.
 
 use super::fixture::*;
 use crate::disk::{Disk as _, MemDisk};

@@ -1,4 +1,4 @@
-//! Loss of power and failing disks at every step.
+//! The journal survives a failure at every step.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Records to journal, and short ways to write and read them.
+//! What the journal's tests share.
 
 use std::sync::Arc;
 

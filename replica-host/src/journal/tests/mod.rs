@@ -5,5 +5,6 @@ mod faults;
 pub(super) mod fixture;
 mod reading;
 mod replaying;
+mod setting_aside;
 mod speed;
 mod truncating;

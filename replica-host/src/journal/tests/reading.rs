@@ -1,4 +1,4 @@
-//! What was written is read: by replay after opening, and as decisions while the writer goes on.
+//! What was committed can be read back.
 
 use std::sync::Arc;
 

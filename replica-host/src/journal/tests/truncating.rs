@@ -1,11 +1,10 @@
-//! Truncation, and what becomes of a journal that was damaged.
+//! Truncation loses nothing that is needed.
 
 use std::io;
 use std::sync::Arc;
 
 use super::fixture::*;
 use crate::disk::{Disk as _, MemDisk};
-use crate::journal::limits::DAMAGED_KEPT_MAX;
 use crate::journal::start::Start;
 use crate::journal::{Journal, JournalError, JournalOptions, segment, set_aside};
 use mod_smart::{InstanceId, Record};
@@ -15,14 +14,14 @@ fn mark(instance: u64) -> Record {
 }
 
 /// Segments of about two instances each, a mark behind every second instance.
-fn written(instances: u64) -> (MemDisk, Journal) {
+pub(super) fn written(instances: u64) -> (MemDisk, Journal) {
     let disk = MemDisk::default();
     let (mut journal, _) = try_open(&disk, small_segments(900), 0).unwrap();
     write(&mut journal, 1..=instances);
     (disk, journal)
 }
 
-fn write(journal: &mut Journal, instances: std::ops::RangeInclusive<u64>) {
+pub(super) fn write(journal: &mut Journal, instances: std::ops::RangeInclusive<u64>) {
     for number in instances {
         commit(journal, &instance(number));
         if number % 2 == 0 {
@@ -31,16 +30,16 @@ fn write(journal: &mut Journal, instances: std::ops::RangeInclusive<u64>) {
     }
 }
 
-fn segments(disk: &MemDisk) -> Vec<u32> {
+pub(super) fn segments(disk: &MemDisk) -> Vec<u32> {
     segment::numbers(disk).unwrap()
 }
 
-fn served(journal: &Journal, from: u64) -> Vec<u64> {
+pub(super) fn served(journal: &Journal, from: u64) -> Vec<u64> {
     let batches = journal.reader().read_decisions(InstanceId(from), usize::MAX, 100).unwrap();
     batches.iter().map(|batch| batch.proof.instance().0).collect()
 }
 
-fn replayed(disk: &MemDisk) -> Vec<Record> {
+pub(super) fn replayed(disk: &MemDisk) -> Vec<Record> {
     try_open(disk, small_segments(900), 0).unwrap().1.map(Result::unwrap).collect()
 }
 
@@ -171,38 +170,6 @@ fn any_damage_of_the_start_is_found_and_named() {
     assert!(matches!(other, Err(JournalError::StartOfOtherGroup { .. })));
 }
 
-fn asides(disk: &MemDisk) -> Vec<String> {
-    disk.list().unwrap().into_iter().filter(|name| name.starts_with("damaged-")).collect()
-}
-
-#[test]
-fn a_damaged_journal_is_moved_aside_whole_and_only_the_newest_of_these_are_kept() {
-    let (disk, journal) = written(10);
-    journal.truncator().truncate(InstanceId(6)).unwrap();
-    let (numbers, contents): (Vec<u32>, Vec<Vec<u8>>) =
-        segments(&disk).into_iter().map(|number| (number, content(&disk, number))).unzip();
-    let prefix = set_aside(&disk, GROUP).unwrap();
-    disk.crash();
-    assert_eq!(segments(&disk), [0_u32; 0]);
-    for (number, bytes) in numbers.iter().zip(&contents) {
-        assert_eq!(disk.content(&format!("{prefix}{}", segment::name(*number))).as_ref(), Some(bytes));
-    }
-    let mut next = numbers.last().unwrap() + 1;
-    for round in 0..5 {
-        assert_eq!(replayed(&disk), [], "round {round}");
-        let (mut journal, _) = try_open(&disk, small_segments(900), 0).unwrap();
-        assert_eq!(segments(&disk), [next], "numbers never repeat");
-        write(&mut journal, 20..=25);
-        assert_eq!(served(&journal, 20).len(), 6);
-        next = segments(&disk).last().unwrap() + 1;
-        set_aside(&disk, GROUP).unwrap();
-        let mut incidents: Vec<String> = asides(&disk).iter().map(|name| name[..14].to_owned()).collect();
-        incidents.dedup();
-        assert_eq!(incidents.len(), DAMAGED_KEPT_MAX.min(round + 2));
-        assert_eq!(incidents.last().unwrap(), &format!("damaged-{next:06}"));
-    }
-}
-
 #[test]
 fn a_journal_in_the_last_segment_there_can_be_opens_again_and_says_when_it_is_full() {
     let disk = MemDisk::default();
@@ -220,38 +187,6 @@ fn a_journal_in_the_last_segment_there_can_be_opens_again_and_says_when_it_is_fu
     assert!(matches!(full, Some(JournalError::Full)), "{full:?}");
     assert!(replayed(&disk).len() > 3, "what it has taken stays");
     assert!(matches!(set_aside(&disk, GROUP), Err(JournalError::Full)), "no other journal can follow");
-}
-
-/// A journal of which only a part was moved must never be taken for a journal: votes would be forgotten.
-#[test]
-fn moving_aside_that_is_interrupted_leaves_the_damaged_journal_or_an_empty_one() {
-    let (base, _) = written(8);
-    let all = replayed(&base);
-    let (mut old, mut new) = (0, 0);
-    for changes in 0..16 {
-        for survivors in 0..64_u32 {
-            let disk = base.duplicate();
-            disk.fail_after(changes, io::ErrorKind::Other);
-            let result = set_aside(&disk, GROUP);
-            let mut asked = 0;
-            disk.crash_torn(&mut |_| {
-                asked += 1;
-                survivors >> (asked % 6) & 1 == 1
-            });
-            let records = replayed(&disk);
-            if records.is_empty() {
-                let begun = segments(&base).last().unwrap() + 1;
-                assert_eq!(segments(&disk), [begun], "the moving is finished at the next opening");
-                // A name that is given to another file may be lost altogether on this disk.
-                assert!(asides(&disk).len() <= segments(&base).len());
-                new += 1;
-            } else {
-                assert!(result.is_err() && records == all);
-                old += 1;
-            }
-        }
-    }
-    assert!(old > 0 && new > 0, "{old} {new}");
 }
 
 #[test]

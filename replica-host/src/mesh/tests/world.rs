@@ -1,4 +1,4 @@
-//! Nodes with real TLS over loopback, and fake ones that misbehave.
+//! The loopback network in which the mesh's tests run.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

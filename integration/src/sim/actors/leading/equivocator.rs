@@ -1,5 +1,7 @@
-//! *Attack.* Equivocation. As leader it proposes two batches for one instance and epoch, one to each half of the group.
-//! In any role it sends each half WRITE and ACCEPT for that half's batch, without waiting for a certificate.
+//! *Attack.* Equivocation.
+//!
+//! As leader it proposes two batches for one instance and epoch, one to each half of the group. In any role it sends
+//! each half WRITE and ACCEPT for that half's batch, without waiting for a certificate.
 //!
 //! *Known as* the first attack on every agreement since Lamport, Shostak and Pease (1982).
 //!

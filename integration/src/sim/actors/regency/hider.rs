@@ -1,6 +1,8 @@
-//! *Attack.* Tries to make the group lose a decision. Its STOPDATA hides the certificates and deliveries that it knows.
-//! As leader it picks the STOPDATA with the least information, adds empty ones of all liars, and sends a different SYNC
-//! to each half of the group; then it proposes what suits each.
+//! *Attack.* Tries to make the group lose a decision.
+//!
+//! Its STOPDATA hides the certificates and deliveries that it knows. As leader it picks the STOPDATA with the least
+//! information, adds empty ones of all liars, and sends a different SYNC to each half of the group; then it proposes
+//! what suits each.
 //!
 //! *Known from* the selection rules that it breaks: an else-branch that adopts an unproven last decision, replicas
 //! counted where weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. These are holes

@@ -1,6 +1,7 @@
-//! *Attack.* Skips open instances: its STOPDATA names any decided instance as its last delivery, with that proof alone
-//! or with those of the preceding instances, or names a state that a quorum signed. All of that is authentic, but omits
-//! what came later.
+//! *Attack.* Skips open instances.
+//!
+//! Its STOPDATA names any decided instance as its last delivery, with that proof alone or with those of the preceding
+//! instances, or names a state that a quorum signed. All of that is authentic, but omits what came later.
 //!
 //! *Defence.* A proof says nothing about the instances that were open beside it, so it counts only together with
 //! theirs. Other replicas report what came later: any one of the `n - f` STOPDATA may be incomplete.

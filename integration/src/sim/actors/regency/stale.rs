@@ -1,5 +1,6 @@
-//! *Attack.* Sends outdated messages in place of new ones: old STOPDATA, SYNC, votes and STATUS, and a fresh STOPDATA
-//! with long outdated content.
+//! *Attack.* Sends outdated messages in place of new ones.
+//!
+//! They are old STOPDATA, SYNC, votes and STATUS, and a fresh STOPDATA with long outdated content.
 //!
 //! *Known as* hole 3 (STOPDATA not bound to its regency, replayed to hide a later WRITE) and hole 9 (an old leader that
 //! stays in its regency).

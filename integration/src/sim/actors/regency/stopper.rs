@@ -1,5 +1,7 @@
-//! *Attack.* Floods STOPs: it keeps asking for the next regency, sometimes for one a thousand later, and answers every
-//! other STOP with its own, in case exactly one was missing. As leader it does not begin the regency.
+//! *Attack.* Floods STOPs.
+//!
+//! It keeps asking for the next regency, sometimes for one a thousand later, and answers every other STOP with its own,
+//! in case exactly one was missing. As leader it does not begin the regency.
 //!
 //! *Defence.* A replica joins only after STOPs of `f + 1` replicas, one of which is correct and has a reason of its
 //! own. The highest regency that `f + 1` ask for counts, so no replica goes further than a correct one wants.

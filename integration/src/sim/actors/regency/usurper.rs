@@ -1,7 +1,9 @@
-//! *Attack.* Lets one replica decide and tries to make the others decide differently. It sends its ACCEPTs to one
-//! favourite, which decides alone whenever another vote is missing. In a regency that it leads, it then proposes to all
-//! but the favourite another batch than a quorum wrote before. It also acts out of turn: during an instance it sends a
-//! SYNC for the next regency that it would lead, built from STOPDATA of earlier regencies, which lack the later WRITEs.
+//! *Attack.* Tries to overturn a decision that only one replica knows.
+//!
+//! It sends its ACCEPTs to one favourite, which decides alone whenever another vote is missing. In a regency that it
+//! leads, it then proposes to all but the favourite another batch than a quorum wrote before. It also acts out of turn:
+//! during an instance it sends a SYNC for the next regency that it would lead, built from STOPDATA of earlier
+//! regencies, which lack the later WRITEs.
 //!
 //! *Known as* hole 3 (STOPDATA not bound to the regency being entered), hole 2 (support counted over messages), and a
 //! selection that followers do not recompute.

@@ -1,0 +1,47 @@
+//! Fuzzes the decoding of envelopes.
+
+use bytes::Bytes;
+use fabric_proto::block::check_entries;
+use fabric_proto::{Envelope, canonical};
+
+use crate::fixtures::{ENVELOPE as REAL_ENVELOPE, block};
+use crate::outcome::Outcome;
+use crate::target::{Heap, Seed, Target};
+
+pub const ENVELOPE: Target = Target {
+    name: "envelope",
+    about: "an envelope: the canonical form is one, and canonicalizing keeps payload and signature",
+    run: envelope,
+    seeds: || vec![Seed::new("endorser", REAL_ENVELOPE), Seed::new("config", block(0).entries()[0].to_vec())],
+    heap: Heap::MEDIUM,
+    test_runs: 10_000,
+};
+
+fn envelope(input: &[u8]) -> Outcome {
+    let bytes = Bytes::copy_from_slice(input);
+    let is_canonical = canonical::check_canonical(&bytes).is_ok();
+    let canonicalized = canonical::canonicalize(bytes.clone());
+    if is_canonical {
+        assert_eq!(canonicalized.as_ref(), Ok(&bytes));
+    }
+    let decoded = Envelope::decode(bytes.clone());
+    if let Ok(canonicalized) = &canonicalized {
+        assert_eq!(canonical::check_canonical(canonicalized), Ok(()), "canonicalized, and not canonical");
+        if let Ok(decoded) = &decoded {
+            let again = Envelope::decode(canonicalized.clone()).expect("the canonical form decodes too");
+            assert_eq!((again.payload(), again.signature()), (decoded.payload(), decoded.signature()));
+        }
+    }
+    if check_entries(std::slice::from_ref(&bytes)).is_ok() {
+        assert!(is_canonical || decoded.as_ref().is_ok_and(Envelope::is_config), "a block that peers refuse");
+    }
+    match decoded {
+        Ok(envelope) => {
+            assert_eq!(envelope.bytes(), &bytes);
+            assert_eq!(envelope.check_canonical().is_ok(), is_canonical);
+            let header = if envelope.signature_header().is_ok() { "signed" } else { "unsigned" };
+            Outcome::accepted(format_args!("{header}, {}", if is_canonical { "canonical" } else { "not canonical" }))
+        }
+        Err(error) => Outcome::refused(error),
+    }
+}
