@@ -178,7 +178,7 @@ impl CertificateVerifier {
 
     /// Verifies the content of the signatures slot of the block with this header.
     #[must_use]
-    pub fn judge(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
+    pub fn verify(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
         let Self(verifier) = self;
         let members = verifier.group.view().n();
         if slot0.signatures.len() > members {

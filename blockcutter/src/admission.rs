@@ -1,7 +1,7 @@
 //! Validation of a request body before a replica accepts it.
 //!
 //! There are two checks. Both run in parallel, before everything else. [`check`] needs no state: no correct client
-//! sends a body that fails it, and no correct replica forwards one. [`judge`] also verifies that the channel's
+//! sends a body that fails it, and no correct replica forwards one. [`validate`] also verifies that the channel's
 //! configuration permits the content, under the config sequence that the body names. A replica does not store a body
 //! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
 //! validated when it is executed, because an acknowledgement cannot be withdrawn.
@@ -26,6 +26,8 @@ use mod_smart::Client;
 
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
+#[allow(deprecated)]
+pub use crate::deprecated::judge;
 use crate::level::{Level, Members};
 use crate::opening::Opening;
 
@@ -79,11 +81,11 @@ impl Rules {
         in_force.or_else(|| self.moved.get(channel).copied()) >= Some(sequence)
     }
 
-    /// Like [`judge`], at any level. Without `members`, every command that raises the level is rejected.
+    /// Like [`validate`], at any level. Without `members`, every command that raises the level is rejected.
     ///
     /// # Errors
     /// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
-    pub fn judge(
+    pub fn validate(
         &self,
         body: &Bytes,
         origin: Client,
@@ -93,7 +95,7 @@ impl Rules {
         let mut parts = read(body, origin, members)?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
-        judge_parts(parts, &self.configurations, verification)
+        validate_parts(parts, &self.configurations, verification)
     }
 }
 
@@ -108,16 +110,20 @@ impl From<Configurations> for Rules {
 ///
 /// # Errors
 /// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
-pub fn judge(
+pub fn validate(
     body: &Bytes,
     origin: Client,
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    judge_parts(read(body, origin, None)?, configurations, verification)
+    validate_parts(read(body, origin, None)?, configurations, verification)
 }
 
-fn judge_parts(parts: Vec<Part>, configurations: &Configurations, verification: Verification) -> Result<(), Objection> {
+fn validate_parts(
+    parts: Vec<Part>,
+    configurations: &Configurations,
+    verification: Verification,
+) -> Result<(), Objection> {
     for (channel, sequence, what) in parts {
         let config = configurations.get(&channel).filter(|config| config.sequence() >= sequence);
         let Some(config) = config else { return Err(Objection::Ahead { channel, sequence }) };

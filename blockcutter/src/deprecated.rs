@@ -1,7 +1,11 @@
 //! The old names of renamed public items.
 
+use bytes::Bytes;
+use mod_smart::Client;
+
+use crate::level::Members;
 use crate::opening_votes::OpeningVotes;
-use crate::{OpeningVote, Ordering};
+use crate::{Configurations, Objection, OpeningVote, Ordering, Rules, Verification};
 
 /// The old path of [`crate::request_batch`].
 #[deprecated(since = "0.2.0", note = "use `request_batch`")]
@@ -42,5 +46,30 @@ impl Ordering {
     #[deprecated(since = "0.2.0", note = "use `opening_votes`")]
     pub fn asks(&self) -> impl Iterator<Item = OpeningVote> {
         self.opening_votes()
+    }
+}
+
+/// The old name of [`crate::validate`].
+#[deprecated(since = "0.2.0", note = "use `validate`")]
+pub fn judge(
+    body: &Bytes,
+    origin: Client,
+    configurations: &Configurations,
+    verification: Verification,
+) -> Result<(), Objection> {
+    crate::validate(body, origin, configurations, verification)
+}
+
+impl Rules {
+    /// The old name of [`Self::validate`].
+    #[deprecated(since = "0.2.0", note = "use `validate`")]
+    pub fn judge(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        members: Option<&Members>,
+        verification: Verification,
+    ) -> Result<(), Objection> {
+        self.validate(body, origin, members, verification)
     }
 }

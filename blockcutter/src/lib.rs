@@ -29,14 +29,14 @@ pub mod snapshot;
 pub mod timers;
 mod tip;
 
-pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, judge};
+pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, validate};
 pub use ahead::Ahead;
 pub use chain::{Chain, OpenCut};
 pub use command::{Command, CommandError};
 pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
 #[allow(deprecated)]
-pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder};
+pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder, judge};
 pub use level::Level;
 pub use limits::OPENING_VOTES_PER_REPLICA_MAX;
 pub use opening_votes::{GenesisDigest, OpeningVote};

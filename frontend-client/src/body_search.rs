@@ -22,7 +22,7 @@ impl Silence {
     }
 
     /// Skips a node for a while, because it sent no body or a wrong one.
-    pub fn blame(&mut self, replica: ReplicaId, now: Instant) {
+    pub fn skip(&mut self, replica: ReplicaId, now: Instant) {
         self.0[replica.index()] = Some(now + SILENT_SOURCE_SKIPPED);
     }
 
@@ -71,7 +71,7 @@ impl BodySearch {
         }
         let late = self.overdue(now);
         if let Some(late) = late {
-            silence.blame(late, now);
+            silence.skip(late, now);
         }
         match self.next_sources(holders, silence, now).into_iter().find(|source| ask(*source)) {
             Some(source) => self.on_asked(source, now),
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!((search.overdue(now), search.deadline()), (None, now + BODY_AFTER_MIN));
         let late = now + BODY_AFTER_MIN;
         assert_eq!((search.overdue(late), search.overdue(late)), (Some(ReplicaId(2)), None), "blamed once");
-        silence.blame(ReplicaId(2), now);
+        silence.skip(ReplicaId(2), now);
         assert_eq!(search.next_sources(voters(&[0, 1, 2, 3]), &silence, now), [3, 0, 1, 2].map(ReplicaId));
         assert_eq!(search.next_sources(voters(&[0, 1]), &silence, now), [0, 1].map(ReplicaId));
         search.on_asked(ReplicaId(3), now);
@@ -149,9 +149,13 @@ mod tests {
     #[test]
     fn a_silent_source_is_skipped_for_a_while() {
         let (now, mut silence) = (Instant::now(), Silence::new(4));
-        silence.blame(ReplicaId(1), now);
+        silence.skip(ReplicaId(1), now);
         let mut skipping = search(ReplicaId(1), &silence, now);
-        assert_eq!((skipping.deadline(), skipping.overdue(now)), (now, None), "no pause for it and no new blame");
+        assert_eq!(
+            (skipping.deadline(), skipping.overdue(now)),
+            (now, None),
+            "no pause for it and it is not reported again"
+        );
         let later = now + SILENT_SOURCE_SKIPPED;
         assert_eq!(search(ReplicaId(1), &silence, later).deadline(), later + BODY_AFTER_MIN, "forgiven");
     }

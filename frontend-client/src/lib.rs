@@ -7,6 +7,7 @@
 
 mod batching_delay;
 pub mod body_search;
+mod deprecated;
 pub mod finality;
 pub mod in_flight;
 pub mod limits;

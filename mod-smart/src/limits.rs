@@ -97,7 +97,7 @@ pub struct Limits {
     pub fetch_interval: Duration,
     /// Decisions between two checkpoints.
     pub checkpoint_interval: u64,
-    /// How long a new group waits for its last members before it begins without them.
+    /// The founding timeout: how long a new group waits for its last members before it begins without them.
     pub founding_patience: Duration,
     /// The shortest time between two regency changes that readmit the same replica after a disk loss.
     pub readmission_interval: Duration,

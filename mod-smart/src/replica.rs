@@ -264,7 +264,7 @@ impl Replica {
 
     fn on_message(&mut self, now: Time, message: Sealed<Message>, actions: &mut Vec<Action>) {
         let (sender, kind) = (message.sender(), message.value().kind());
-        self.readmission.hear(sender, message.value());
+        self.readmission.note_sender(sender, message.value());
         let handled = match message.into_value() {
             Message::Propose(propose) => self.on_propose(now, sender, propose, actions),
             Message::Vote(vote) => self.on_vote(now, vote, actions),

@@ -60,3 +60,10 @@ frontend_shim::moved! {
     vote_arrivals => replica_host::replica::vote_arrivals,
     work_pool => replica_host::work_pool,
 }
+
+/// Old names that their own modules export.
+pub(crate) mod renamed {
+    /// The old name of [`crate::channels::catch_up::TipAnswers`].
+    #[deprecated(since = "0.2.0", note = "use `TipAnswers`")]
+    pub type Heard = crate::channels::catch_up::TipAnswers;
+}

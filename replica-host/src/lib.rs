@@ -9,6 +9,7 @@
 
 mod application;
 pub mod checkpoint;
+mod deprecated;
 pub mod disk;
 mod fault;
 pub mod journal;

@@ -51,7 +51,7 @@ use crate::tls::identity::TlsIdentity;
 pub struct MeshSetup {
     /// The ordering group.
     pub group: GroupId,
-    /// Its members and settings, as sent in the handshake.
+    /// The handshake parameters: the group's members and settings.
     pub terms: HandshakeParameters,
     /// This replica.
     pub me: ReplicaId,

@@ -47,7 +47,7 @@ fn of_two_configurations_that_lead_on_from_one_the_first_wins() {
 }
 
 #[test]
-fn what_was_admitted_under_another_configuration_is_judged_again_at_its_turn() {
+fn what_was_admitted_under_another_configuration_is_validated_again_at_its_turn() {
     // Nobody signed these envelopes with a certificate of the channel, so that the real Writers policy does not permit them.
     let mut strict = opened(&Genesis::default().block());
     let under = |sequence| Command::Envelopes { channel: bftch(), sequence, envelopes: vec![envelope(1)] };

@@ -92,13 +92,13 @@ fn what_a_forgotten_channel_leaves_over_is_taken_and_never_passed_on_as_verified
     raise(&mut ordering);
     let under = |sequence| Command::Envelopes { channel: bftch(), sequence, envelopes: vec![envelope(50)] };
     let rules = ordering.rules();
-    let judged = |sequence| rules.judge(&command::encode(&[under(sequence)]), FRONTEND, None, Verification::Full);
+    let validated = |sequence| rules.validate(&command::encode(&[under(sequence)]), FRONTEND, None, Verification::Full);
     for sequence in [0, 1] {
-        assert!(judged(sequence).is_ok() && rules.has_reached(&bftch(), sequence));
+        assert!(validated(sequence).is_ok() && rules.has_reached(&bftch(), sequence));
         let out = order(&mut ordering, FRONTEND, under(sequence));
         assert!(matches!(&out[..], [Output::LeftOver { sequence: 0, envelopes, .. }] if *envelopes == [envelope(50)]));
     }
-    assert!(matches!(judged(2), Err(Objection::Ahead { .. })) && !rules.has_reached(&bftch(), 2));
+    assert!(matches!(validated(2), Err(Objection::Ahead { .. })) && !rules.has_reached(&bftch(), 2));
 }
 
 #[test]

@@ -274,7 +274,7 @@ impl Collector {
         let now = Instant::now();
         report(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
         self.inbox.drop_body(replica);
-        self.silence.blame(replica, now);
+        self.silence.skip(replica, now);
         if let Phase::Certified(_, Some(search)) = &mut self.phase {
             search.on_wrong(replica, now);
         }

@@ -1,7 +1,7 @@
 //! Fuzzes the request bodies that the ordering application executes.
 
 use blockcutter::config_block::without_signatures;
-use blockcutter::{Command, Output, Tip, Verification, check, command, judge};
+use blockcutter::{Command, Output, Tip, Verification, check, command, validate};
 use bytes::Bytes;
 use fabric_proto::block::check_entries;
 use mod_smart::{Client, InstanceId, Regency, ReplicaId};
@@ -13,7 +13,7 @@ use crate::target::{Heap, Seed, Target};
 
 pub const BODY: Target = Target {
     name: "command_body",
-    about: "the body of a request: encodes to the same bytes, is judged, and whatever the verdict does not stop a replica",
+    about: "the body of a request: encodes to the same bytes, is validated, and whatever the verdict does not stop a replica",
     run: body,
     seeds: body_seeds,
     heap: Heap { base: 512 << 10, per_byte: 128 },
@@ -31,8 +31,8 @@ fn body(input: &[u8]) -> Outcome {
     assert!(by_frontend.is_err() || by_replica.is_ok(), "a frontend may do what a replica may not");
     assert!(by_replica.is_err() || decoded.is_ok());
     for verification in [Verification::Full, Verification::Frontends] {
-        let judged = judge(&bytes, frontend(), &ORDERING.configurations(), verification);
-        assert!(judged.is_err() || by_frontend.is_ok(), "what has no form is permitted");
+        let validated = validate(&bytes, frontend(), &ORDERING.configurations(), verification);
+        assert!(validated.is_err() || by_frontend.is_ok(), "what has no form is permitted");
     }
     let (mut out, mut copy) = (Vec::new(), Vec::new());
     let (mut ordering, mut twin) = (ORDERING.clone(), ORDERING.clone());

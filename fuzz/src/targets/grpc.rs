@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use block_store::ledger::Ledger;
-use blockcutter::{Command, Verification, command, judge};
+use blockcutter::{Command, Verification, command, validate};
 use bytes::Bytes;
 use fabric_proto::common::HeaderType;
 use fabric_proto::orderer::seek_position::Type as Position;
@@ -79,8 +79,8 @@ pub const DELIVER: Target = Target {
 fn admission(input: &[u8]) -> Outcome {
     let now = UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S);
     let rules = Rules { signer: None, moment: Moment::at(now) };
-    let judged = judge_all(&SITE.channels, vec![Bytes::copy_from_slice(input)], rules).pop();
-    match judged.expect("a verdict for each envelope").verdict {
+    let validated = judge_all(&SITE.channels, vec![Bytes::copy_from_slice(input)], rules).pop();
+    match validated.expect("a verdict for each envelope").verdict {
         Ok(Admitted { channel, what: Admissible::Ordinary(order) }) => {
             check_order(channel.id(), &order);
             Outcome::accepted(if input == &order.envelope()[..] { "as it came" } else { "canonicalized" })
@@ -98,7 +98,8 @@ fn check_order(channel: &ChannelId, order: &Order) {
         Order::Config { .. } => Command::Config { channel, sequence, envelope },
     };
     let body = command::encode(&[command]);
-    judge(&body, frontend(), &ORDERING.configurations(), Verification::Full).expect("a replica refuses what we take");
+    validate(&body, frontend(), &ORDERING.configurations(), Verification::Full)
+        .expect("a replica refuses what we take");
 }
 
 fn broadcast(input: &[u8]) -> Outcome {

@@ -71,7 +71,7 @@ impl World {
         }
         let (body, client) = (&request.value().body, request.value().id.client);
         let members = self.upgrade.as_ref().map(|upgrade| &upgrade.members);
-        let permitted = process.application.rules().judge(body, client, members, Verification::Full).is_ok();
+        let permitted = process.application.rules().validate(body, client, members, Verification::Full).is_ok();
         self.verdicts.insert(of_body, permitted);
         permitted
     }

@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use block_store::body::read_body;
 use block_store::ledger::Ledger;
-use blockcutter::{RequestBatchBuilder, Verification, judge};
+use blockcutter::{RequestBatchBuilder, Verification, validate};
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use integration::sim::keys::Key;
@@ -76,9 +76,9 @@ fn judged_in_full() -> Figures {
 fn judged(verification: Verification) -> Figures {
     let configurations = input::ordering().configurations();
     let body = input::body(vec![input::real(); input::ENVELOPES]);
-    let judge = || judge(&body, FRONTEND, &configurations, verification).unwrap();
-    judge();
-    measure(1, judge)
+    let validate = || validate(&body, FRONTEND, &configurations, verification).unwrap();
+    validate();
+    measure(1, validate)
 }
 
 /// mod-smart: four replicas take a request in, agree on it and give it to their applications; all four together.

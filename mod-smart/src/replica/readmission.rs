@@ -40,8 +40,8 @@ pub(crate) struct Readmission {
     /// When it last asked for a regency on behalf of another replica.
     granted: BTreeMap<ReplicaId, Grant>,
     /// The replicas that sent a message which they must remember, since this replica started.
-    heard: Voters,
-    /// Whether this replica has run before, so that `heard` may be incomplete.
+    seen_voting: Voters,
+    /// Whether this replica has run before, so that `seen_voting` may be incomplete.
     has_past: bool,
     /// The nonce of each replica's last answered probe.
     answered: BTreeMap<ReplicaId, u64>,
@@ -100,14 +100,14 @@ impl Readmission {
     }
 
     /// Records a sender whose message shows that it is voting.
-    pub(crate) fn hear(&mut self, sender: ReplicaId, message: &Message) {
+    pub(crate) fn note_sender(&mut self, sender: ReplicaId, message: &Message) {
         let speaks = match message {
             Message::Status(status) => !status.is_silent,
             Message::Propose(_) | Message::Vote(_) | Message::StopData(_) | Message::Checkpoint(_) => true,
             _ => false,
         };
         if speaks {
-            self.heard.insert(sender);
+            self.seen_voting.insert(sender);
         }
     }
 
@@ -208,7 +208,7 @@ impl Replica {
             nonce,
             // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
             is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
-            is_stranger: !self.readmission.has_past && !is_reborn && !self.readmission.heard.contains(sender),
+            is_stranger: !self.readmission.has_past && !is_reborn && !self.readmission.seen_voting.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };

@@ -48,7 +48,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::channel::ChannelCatchUp;
 pub use self::limits::CatchUpLimits;
 pub use self::source::{BlockSource, Connection};
-pub use self::tip_sync::Heard;
+pub use self::tip_sync::TipAnswers;
+#[allow(deprecated)]
+pub use crate::deprecated::renamed::Heard;
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
 

@@ -74,7 +74,7 @@ impl BodyValidator {
             Verification::Full => Stage::VerifyClient,
             Verification::Frontends => Stage::Decode,
         };
-        let verdict = stage.within(|| rules.judge(body, origin, self.members.as_deref(), verification));
+        let verdict = stage.within(|| rules.validate(body, origin, self.members.as_deref(), verification));
         report_disagreement();
         verdict
     }

@@ -56,7 +56,7 @@ pub struct Hello {
     pub replica: ReplicaId,
     /// Its vote key.
     pub binding: VoteBinding,
-    /// The members and settings that the sender assumes.
+    /// The handshake parameters: the members and settings that the sender assumes.
     pub terms: HandshakeParameters,
 }
 

@@ -30,12 +30,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::acceptor::{
-    Accepted, Acceptor, Acceptors, FRONTEND_CONNECTIONS_MAX, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX, Judge,
+    Accepted, Acceptor, Acceptors, Classifier, FRONTEND_CONNECTIONS_MAX, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX,
     MESH_CONNECTIONS_MAX, acceptor, classifying_acceptor,
 };
 use self::handshakes::Handshakes;
 pub use self::places::{PlaceLimits, Priority};
 pub use self::socket::Socket;
+#[allow(deprecated)]
+pub use crate::deprecated::Judge;
 use crate::log::pace::LogPace;
 use crate::net::descriptors;
 use crate::tls;

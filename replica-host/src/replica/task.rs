@@ -141,18 +141,18 @@ pub(crate) async fn run<F: From<HostFault>>(
             },
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
-        outbox.vote_guard.retreat.hear(&event);
+        outbox.vote_guard.retreat.note_received(&event);
         handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
-            outbox.vote_guard.retreat.hear(&event);
+            outbox.vote_guard.retreat.note_received(&event);
             handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         }
         // A sender that keeps the inbox full must not suppress the leader timeout.
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
-        outbox.vote_guard.retreat.overhear(&actions);
+        outbox.vote_guard.retreat.note_sent(&actions);
         if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
             let farewell =
                 Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
@@ -203,7 +203,7 @@ fn handle(replica: &mut Replica, now: Time, event: Event, drops: &mut DropPace, 
 async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
     let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
-        vote_guard.retreat.hear(&event);
+        vote_guard.retreat.note_received(&event);
         if !matches!(event, Event::Request(_) | Event::Message(_)) {
             missed.push(event);
         }

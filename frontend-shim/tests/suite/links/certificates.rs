@@ -15,7 +15,7 @@ use crate::support::network::{Network, eventually};
 struct Collected {
     block: Block,
     slot0: Metadata,
-    judge: CertificateVerifier,
+    verifier: CertificateVerifier,
 }
 
 impl Collected {
@@ -36,15 +36,15 @@ impl Collected {
         let block = Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap();
         let slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
         assert_eq!(slot0.signatures.len(), replicas.len());
-        let judge = CertificateVerifier::after(ledger, 0, &Arc::new(network.group())).unwrap();
-        Self { block, slot0, judge }
+        let verifier = CertificateVerifier::after(ledger, 0, &Arc::new(network.group())).unwrap();
+        Self { block, slot0, verifier }
     }
 
     /// What these of its signatures are worth.
-    fn judge(&self, signatures: &[usize]) -> Verdict {
+    fn verify(&self, signatures: &[usize]) -> Verdict {
         let signatures = signatures.iter().map(|at| self.slot0.signatures[*at].clone()).collect();
         let slot0 = Metadata { signatures, ..self.slot0.clone() };
-        self.judge.judge(self.block.header.as_ref().unwrap(), &slot0)
+        self.verifier.verify(self.block.header.as_ref().unwrap(), &slot0)
     }
 }
 
@@ -52,12 +52,12 @@ impl Collected {
 async fn what_a_collector_certifies_is_certified_for_whoever_fetches_it() {
     let network = || Network::new(&FIVE);
     let collected = Collected::by(&network(), &[4, 1, 0, 2]).await;
-    assert_eq!(collected.judge(&[0, 1, 2, 3]), Verdict::Certified);
-    assert_eq!(collected.judge(&[0, 1, 2]), Verdict::TooFew);
-    assert!(matches!(collected.judge(&[0, 1, 2, 2]), Verdict::Wrong(_)), "nobody signs twice");
+    assert_eq!(collected.verify(&[0, 1, 2, 3]), Verdict::Certified);
+    assert_eq!(collected.verify(&[0, 1, 2]), Verdict::TooFew);
+    assert!(matches!(collected.verify(&[0, 1, 2, 2]), Verdict::Wrong(_)), "nobody signs twice");
 
     let only_crashing = network().on_etcdraft().under("fault_model = \"crash\"");
-    assert_eq!(Collected::by(&only_crashing, &[3]).await.judge(&[0]), Verdict::Certified);
+    assert_eq!(Collected::by(&only_crashing, &[3]).await.verify(&[0]), Verdict::Certified);
 }
 
 /// The last two have twice the weight of the others, and their signatures do not say that they are theirs.
@@ -65,10 +65,10 @@ async fn what_a_collector_certifies_is_certified_for_whoever_fetches_it() {
 async fn signatures_that_name_no_consenter_are_not_weighed_by_their_place() {
     let weighted = Network::new(&FIVE).on_etcdraft().under("delta = 1\nheavy = [4, 5]");
     let collected = Collected::by(&weighted, &[3, 0, 4]).await;
-    assert_eq!(collected.judge(&[0, 1, 2]), Verdict::Certified);
-    assert_eq!(collected.judge(&[0, 1]), Verdict::Certified, "one of them is correct");
-    assert_eq!(collected.judge(&[1]), Verdict::TooFew, "though the policy asks for no more");
-    assert_eq!(collected.judge(&[1, 1]), Verdict::TooFew, "one signer");
+    assert_eq!(collected.verify(&[0, 1, 2]), Verdict::Certified);
+    assert_eq!(collected.verify(&[0, 1]), Verdict::Certified, "one of them is correct");
+    assert_eq!(collected.verify(&[1]), Verdict::TooFew, "though the policy asks for no more");
+    assert_eq!(collected.verify(&[1, 1]), Verdict::TooFew, "one signer");
 }
 
 const FIVE: [u16; 5] = [7050, 7051, 7052, 7053, 7054];

@@ -206,7 +206,7 @@ impl Frontend {
                 return Some(certified);
             }
             self.blocks.drop_body(replica);
-            self.silence.blame(replica, time);
+            self.silence.skip(replica, time);
             body.on_wrong(replica, time);
         }
         None

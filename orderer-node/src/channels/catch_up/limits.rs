@@ -9,7 +9,7 @@ pub struct CatchUpLimits {
     pub patience_min: Duration,
     /// The longest timeout of one answer.
     pub patience_max: Duration,
-    /// A source that misbehaved is not asked for this long.
+    /// The backoff after misbehaviour: a faulty source is not asked for this long.
     pub liar_avoided: Duration,
     /// A source that was silent or slow, or could not be reached, is not asked for this long.
     pub silent_avoided: Duration,

@@ -241,7 +241,7 @@ impl Rules {
         } else {
             let Some(verifier) = &self.verifier else { return Ok(Signatures::Unknown) };
             let slot0 = decode()?;
-            match verifier.judge(header, &slot0) {
+            match verifier.verify(header, &slot0) {
                 Verdict::Certified => (slot0, true),
                 Verdict::TooFew => (slot0, false),
                 Verdict::Wrong(what) => return Err(what),

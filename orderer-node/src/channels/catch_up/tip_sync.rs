@@ -26,7 +26,7 @@ use crate::channels::verified_chain::VerifiedChain;
 
 /// What the other members answered about their blocks.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct TipAnswers {
     /// The members that have no block after our newest.
     pub members: Voters,
     /// The members that did not answer, each with the reason.
@@ -51,8 +51,8 @@ enum NoAnswer {
 impl BlockCatchUp {
     /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would
     /// take.
-    pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> Heard {
-        let mut heard = Heard::default();
+    pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> TipAnswers {
+        let mut heard = TipAnswers::default();
         for source in &self.shared.sources {
             match self.sync_with(source, channel, ledger, &mut heard.configs).await {
                 Ok(()) => drop(heard.members.insert(source.replica())),

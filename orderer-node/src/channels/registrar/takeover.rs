@@ -27,7 +27,7 @@ use super::Inner;
 use super::hosting::HostedGroup;
 use super::opening::take_up_at;
 use super::store::{Mark, StoredJoins};
-use crate::channels::catch_up::Heard;
+use crate::channels::catch_up::TipAnswers;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
 
@@ -183,7 +183,7 @@ impl Asking {
     }
 
     /// Has every member confirmed our tip? With a quorum of answers, silent members are waited for only `waited_for`.
-    fn is_heard_enough(&mut self, hosted: &HostedGroup, heard: &Heard, waited_for: Duration) -> bool {
+    fn is_heard_enough(&mut self, hosted: &HostedGroup, heard: &TipAnswers, waited_for: Duration) -> bool {
         let view = &hosted.group.sessions.view;
         let mut voters = heard.members;
         voters.insert(hosted.me);
@@ -195,7 +195,7 @@ impl Asking {
         view.replicas().all(|replica| voters.contains(replica)) || since.elapsed() > waited_for
     }
 
-    fn say_what_is_waited_for(&mut self, heard: &Heard) {
+    fn say_what_is_waited_for(&mut self, heard: &TipAnswers) {
         if self.said.is_none_or(|said| said.elapsed() > PROGRESS_INTERVAL) && !heard.silent.is_empty() {
             self.said = Some(Instant::now());
             tracing::info!(channel = %self.id, height = self.channel.ledger.height(), silent = heard.silent.join("; "),

@@ -20,19 +20,19 @@ pub struct Accepted {
     /// The chain the peer showed, its own certificate first; empty if it showed none. It holds the key of the first;
     /// nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The priority with which the peer was admitted.
+    /// The priority class in which the peer was admitted.
     pub standing: Priority,
 }
 
 /// Classifies the owner of a certificate.
-pub type Judge = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
+pub type Classifier = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
 
 /// Admits the connections of one protocol. Several listeners may share it; clones are the same acceptor.
 #[derive(Clone)]
 pub struct Acceptor {
     sender: mpsc::Sender<Accepted>,
     places: Arc<Places>,
-    classify: Option<Arc<Judge>>,
+    classify: Option<Arc<Classifier>>,
 }
 
 /// The acceptors of one listener. A protocol without one is not served.
@@ -56,11 +56,11 @@ pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) 
 /// An acceptor that classifies each peer's certificate before it grants a place. Connections of known peers are counted
 /// by key.
 #[must_use]
-pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Judge>) -> (Acceptor, mpsc::Receiver<Accepted>) {
+pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Classifier>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(limits, Some(classify))
 }
 
-fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Judge>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
+fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Classifier>>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let (sender, receiver) = mpsc::channel(limits.connections_max.max(1));
     (Acceptor { sender, places: Places::new(limits), classify }, receiver)
 }
