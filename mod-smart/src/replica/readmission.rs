@@ -18,7 +18,7 @@
 //! The replica votes again when it has delivered the first bound, knows a stable checkpoint at or after it, has fetched
 //! the requests that it had promised (`promises.rs`), and is in a regency above the second bound. If only the regency
 //! is missing, it asks for one. Correct replicas grant that rarely, because a faulty replica may ask as well.
-//! `PROTOCOL.md#durability-checkpoints-state-transfer` has the safety argument.
+//! `docs/internals/recovery.md#a-lost-disk` has the safety argument.
 
 use std::collections::BTreeMap;
 

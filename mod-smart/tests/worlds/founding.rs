@@ -32,6 +32,7 @@ fn a_new_group_whose_disks_are_all_empty_begins_in_its_first_regency() {
     }
 }
 
+/// A new group that is left with more than `f` non-voting members can never change its leader.
 #[test]
 fn a_new_group_begins_without_a_missing_member_which_joins_under_load() {
     for missing in 0..4 {
@@ -134,6 +135,7 @@ fn propose_first(message: Message) -> Option<Message> {
     Some(Message::Propose(Propose { instance: InstanceId(1), epoch: Epoch(0), requests: vec![Digest([7; 32])] }))
 }
 
+/// If a faulty member's early vote counted as a sign of a past, the others would stay non-voting for ever.
 #[test]
 fn a_new_group_whose_disks_are_all_empty_begins_though_a_liar_speaks_before_everybody_else() {
     for (liar, seed) in [0, 3].into_iter().flat_map(|liar| (1..=10).map(move |seed| (liar, seed))) {

@@ -258,6 +258,7 @@ fn a_leader_answers_for_its_batch_only_beside_what_it_could_know() {
     }
 }
 
+/// An open instance may end a client's session. Correct replicas would report a later proposal from that session.
 #[test]
 fn a_leader_with_a_window_proposes_nothing_that_an_open_instance_makes_stale() {
     for seed in 1..=40 {

@@ -161,6 +161,7 @@ mod tests {
         requests.iter().map(|request| request.value().id.sequence.0).collect()
     }
 
+    /// A gap in the numbers would stop the session's window, and with it all cuts by time.
     #[test]
     fn a_number_that_was_refused_is_asked_for_again_with_the_same_bytes_until_it_is_held() {
         let mut own = OwnRequests::new(ReplicaId(2), SessionId(9));

@@ -295,6 +295,7 @@ mod tests {
     use super::*;
     use crate::replica::own_votes::LostVotesMarker;
 
+    /// Otherwise a replica under a flood of messages never notices that its leader has failed.
     #[tokio::test]
     async fn timers_run_though_the_inbox_is_never_empty() {
         let view = mod_smart::View::flat(mod_smart::GroupId([0; 32]), 4).unwrap();

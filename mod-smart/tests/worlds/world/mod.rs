@@ -230,6 +230,7 @@ impl World {
                 return true;
             }
             steps += 1;
+            // A replica whose deadline stays in the past, as that of a lagging one can, would spin.
             assert!(steps < 5_000_000, "the world does not come to rest at {:?}", self.now);
             let packet = self.queue.first_key_value().map(|((at, _), _)| *at);
             let wake = self.nodes.iter().filter_map(|n| n.replica.as_ref()).map(Replica::deadline).min();
