@@ -135,7 +135,7 @@ Admin:
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
-  # false: the API answers every call with 503.
+  # Always true, as in Fabric v3. To close the API, leave Admin.ListenAddress empty.
   Enabled: true
   # Bytes in the body of one request.
   MaxRequestBodySize: 1 MB

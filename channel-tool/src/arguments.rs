@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use input_files::value;
 
 /// Reads, verifies, explains and updates the configuration of a channel, offline.
 #[derive(Debug, Parser)]
@@ -135,13 +136,13 @@ pub struct BatchSizeArgs {
     #[command(flatten)]
     pub draft: DraftArgs,
     /// Envelopes in a block.
-    #[arg(long)]
+    #[arg(long, value_parser = value::number::<u32>)]
     pub max_messages: Option<u32>,
-    /// Size in bytes above which an envelope is refused.
-    #[arg(long)]
+    /// Size above which an envelope is refused: 103809024, 99 MB.
+    #[arg(long, value_parser = size)]
     pub absolute_bytes: Option<u32>,
-    /// Size in bytes at which a block is cut.
-    #[arg(long)]
+    /// Size at which a block is cut: 524288, 512 KB.
+    #[arg(long, value_parser = size)]
     pub preferred_bytes: Option<u32>,
     /// How long an envelope waits for its block to fill: 2s, 500ms.
     #[arg(long)]
@@ -208,10 +209,10 @@ pub struct OrgAddArgs {
     #[command(flatten)]
     pub name: OrgName,
     /// JSON as `configtxgen -printOrg` prints it, or an MSP folder (then with --msp-id).
-    #[arg(long)]
+    #[arg(long, visible_alias = "msp-dir")]
     pub definition: PathBuf,
     /// The MSP ID, for an MSP folder.
-    #[arg(long)]
+    #[arg(long, alias = "mspid", value_parser = msp_id)]
     pub msp_id: Option<String>,
     /// Addresses of its orderers, host:port, separated by commas.
     #[arg(long, value_delimiter = ',')]
@@ -256,7 +257,7 @@ pub struct ConsenterAddArgs {
     #[arg(long)]
     pub address: String,
     /// Its organisation's MSP ID (BFT).
-    #[arg(long)]
+    #[arg(long, alias = "mspid", value_parser = msp_id)]
     pub msp_id: Option<String>,
     /// Its signing certificate, a PEM file (BFT).
     #[arg(long)]
@@ -311,7 +312,7 @@ pub struct ConsenterReplaceArgs {
     #[arg(long)]
     pub address: Option<String>,
     /// Its new MSP ID (BFT).
-    #[arg(long)]
+    #[arg(long, alias = "mspid", value_parser = msp_id)]
     pub msp_id: Option<String>,
     /// Its new signing certificate, a PEM file (BFT).
     #[arg(long)]
@@ -339,10 +340,10 @@ pub struct ComputeArgs {
 #[derive(Debug, Args)]
 pub struct SignerArgs {
     /// The MSP folder of the one who signs, with signcerts and keystore.
-    #[arg(long)]
+    #[arg(long, alias = "msp")]
     pub msp_dir: PathBuf,
     /// The MSP ID of the one who signs.
-    #[arg(long)]
+    #[arg(long, alias = "mspid", value_parser = msp_id)]
     pub msp_id: String,
 }
 
@@ -368,4 +369,14 @@ pub struct WrapArgs {
     /// Where to write the envelope; without it the file is replaced.
     #[arg(long, short)]
     pub out: Option<PathBuf>,
+}
+
+fn size(text: &str) -> Result<u32, &'static str> {
+    u32::try_from(value::bytes(text)?).map_err(|_| "is more than a configuration can hold, which is below 4 GB")
+}
+
+/// Quotes or a line end from a script would become part of the name in the channel.
+fn msp_id(text: &str) -> Result<String, &'static str> {
+    let is_plain = !text.is_empty() && value::unquoted(text) == text;
+    is_plain.then(|| text.to_owned()).ok_or("is empty, or has quotes or white space around it")
 }

@@ -40,19 +40,14 @@ impl Artifact {
     }
 
     pub(crate) fn recognise(bytes: &Bytes) -> anyhow::Result<Self> {
-        match bytes.first() {
-            None => bail!("the file is empty"),
-            Some(b'{' | b'[') => {
-                bail!("this is JSON; the binary form is needed (`configtxlator proto_encode` makes it)")
-            }
-            Some(_) if bytes.starts_with(b"-----BEGIN ") => {
-                bail!("this is a PEM file, not a block, an envelope, a configuration or an update")
-            }
-            Some(_) => {}
+        if bytes.is_empty() {
+            bail!("the file is empty");
         }
         let kinds = [Kind::Block, Kind::Update, Kind::UpdateEnvelope, Kind::Envelope, Kind::Config];
         kinds.into_iter().find_map(|kind| Self::decode(bytes, kind)).ok_or_else(|| {
-            anyhow!("not recognised as a block, an envelope, a configuration or an update (--as says which it is)")
+            let unknown =
+                "not recognised as a block, an envelope, a configuration or an update (--as says which it is)";
+            anyhow!(mistaken_form(bytes).unwrap_or(unknown))
         })
     }
 
@@ -79,6 +74,34 @@ impl Artifact {
             }
         }
     }
+}
+
+/// Explains a failure to decode `bytes` by what the file is instead, if that can be told.
+pub(crate) fn explained<T, E: Into<anyhow::Error>>(decoded: Result<T, E>, bytes: &[u8]) -> anyhow::Result<T> {
+    decoded.map_err(|error| mistaken_form(bytes).map_or_else(|| error.into(), |what| anyhow!(what)))
+}
+
+fn mistaken_form(bytes: &[u8]) -> Option<&'static str> {
+    let text = input_files::text::decode(bytes).unwrap_or_default();
+    let text = text.trim();
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\n".contains(&byte);
+    if text.starts_with(['{', '[']) && text.ends_with(['}', ']']) {
+        Some("this is JSON; the binary form is needed (`configtxlator proto_encode` makes it)")
+    } else if text.starts_with("-----BEGIN ") {
+        Some("this is a PEM file, not a block, an envelope, a configuration or an update")
+    } else if text.len() > 64 && text.bytes().all(is_base64) {
+        Some("this is Base64; the binary form is needed (`base64 -d` makes it)")
+    } else if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xef\xbb\xbf") {
+        Some("the file was saved as text, as `>` of PowerShell does, which damages it; write it with --output")
+    } else {
+        None
+    }
+}
+
+/// Reads an update in any of its forms.
+pub(crate) fn read_update(path: &Path) -> anyhow::Result<SignedUpdate> {
+    let bytes = files::read(path)?;
+    explained(SignedUpdate::read(&bytes), &bytes).with_context(|| path.display().to_string())
 }
 
 /// The configuration of a channel, out of a configuration block, a CONFIG envelope or a bare `Config`, for which the

@@ -14,7 +14,7 @@ use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, bft_quoru
 use fabric_proto::Envelope;
 
 use crate::arguments::ExplainArgs;
-use crate::artifact::read_bundle;
+use crate::artifact::{explained, read_bundle};
 use crate::display::line;
 use crate::{files, time};
 pub(crate) use authorisation::{Signers, describe_authorisation};
@@ -24,7 +24,7 @@ pub(crate) use changes::describe_changes;
 pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Result<()> {
     let bytes = files::read(&arguments.update)?;
     let name = || arguments.update.display().to_string();
-    let update = SignedUpdate::read(&bytes).with_context(name)?;
+    let update = explained(SignedUpdate::read(&bytes), &bytes).with_context(name)?;
     let current = read_bundle(&arguments.config, None)
         .or_else(|error| read_bundle(&arguments.config, Some(update.channel_id())).map_err(|_| error))?;
     let expiry = ExpiryCheck::At { now_unix_s: time::now_unix_s() };

@@ -1,25 +1,21 @@
 //! File access with a size limit, whose errors name the file.
 
 use std::fs;
-use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use bytes::Bytes;
+use input_files::credentials;
 
 /// Reads a file of bounded size.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Bytes> {
-    let name = || path.display().to_string();
-    let file = fs::File::open(path).with_context(name)?;
-    if file.metadata().with_context(name)?.is_dir() {
-        bail!("{}: a folder where a file is expected", name());
-    }
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).with_context(name)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        bail!("{}: larger than {FILE_BYTES_MAX} bytes", name());
-    }
-    Ok(bytes.into())
+    Ok(input_files::read_at_most(path, FILE_BYTES_MAX)?.into())
+}
+
+/// Reads a certificate for a channel configuration.
+pub(crate) fn read_certificate(path: &Path) -> anyhow::Result<Bytes> {
+    let pem = credentials::certificates_for_fabric(&input_files::read(path)?);
+    Ok(pem.with_context(|| path.display().to_string())?.into())
 }
 
 /// Replaces a file atomically: a concurrent reader sees the old or the new content.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use fabric_proto::msp::{FabricCryptoConfig, FabricMspConfig, MspConfig};
+use input_files::credentials::{self, CredentialError};
 use prost::Message as _;
 
 use crate::files;
@@ -23,7 +24,7 @@ pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfi
         root_certs,
         intermediate_certs: pem_files(&folder.join("intermediatecerts"))?,
         admins: pem_files(&folder.join("admincerts"))?,
-        revocation_list: pem_files(&folder.join("crls"))?,
+        revocation_list: files_holding(&folder.join("crls"), credentials::revocation_lists_for_fabric)?,
         signing_identity: None,
         organizational_unit_identifiers: units.organizational_unit_identifiers,
         crypto_config: Some(FabricCryptoConfig {
@@ -37,15 +38,30 @@ pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfi
     Ok(MspConfig { r#type: 0, config: config.encode_to_vec().into() })
 }
 
-/// The PEM files of a folder in order of their names; none if there is no such folder.
+/// The certificates of a folder in order of their files' names; none if there is no such folder.
 fn pem_files(folder: &Path) -> anyhow::Result<Vec<Bytes>> {
-    let mut found = Vec::new();
+    files_holding(folder, credentials::certificates_for_fabric)
+}
+
+/// Files that hold no credential at all are passed over, as in Fabric. So is a copy of a certificate in another form.
+fn files_holding(folder: &Path, to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>) -> anyhow::Result<Vec<Bytes>> {
+    let (mut found, mut originals) = (Vec::new(), Vec::new());
     for path in files_of(folder)? {
         let bytes = files::read(&path)?;
-        let is_pem = bytes.windows(PEM_MARK.len()).any(|part| part == PEM_MARK);
-        found.extend(is_pem.then_some(bytes));
+        let pem = match to_pem(&bytes) {
+            Err(CredentialError::Missing { found: None, .. }) => continue,
+            other => other.with_context(|| path.display().to_string())?,
+        };
+        let certificates = credentials::certificates(&pem).ok();
+        if pem == bytes {
+            originals.extend(certificates);
+            found.push((bytes, None));
+        } else {
+            found.push((pem.into(), certificates));
+        }
     }
-    Ok(found)
+    found.retain(|(_, converted)| converted.as_ref().is_none_or(|certificates| !originals.contains(certificates)));
+    Ok(found.into_iter().map(|(pem, _)| pem).collect())
 }
 
 fn files_of(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
@@ -62,5 +78,3 @@ fn files_of(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     paths.sort_unstable();
     Ok(paths)
 }
-
-const PEM_MARK: &[u8] = b"-----BEGIN ";

@@ -1,5 +1,6 @@
 //! `channel update`: the dispatch of its subcommands.
 
+mod address;
 mod consenter;
 mod draft;
 mod organization;
@@ -39,13 +40,14 @@ fn batch_size(arguments: BatchSizeArgs, report: &mut String) -> anyhow::Result<(
 }
 
 fn endpoints(arguments: &EndpointsArgs, report: &mut String) -> anyhow::Result<()> {
-    arguments.set.iter().try_for_each(|address| consenter::address(address).map(drop))?;
-    write_draft(&arguments.draft, report, |tree| Ok(set_endpoints(tree, &arguments.org, &arguments.set)?))
+    let addresses = address::addresses("--set", &arguments.set)?;
+    write_draft(&arguments.draft, report, |tree| Ok(set_endpoints(tree, &arguments.org, &addresses)?))
 }
 
 fn acl(arguments: &AclArgs, report: &mut String) -> anyhow::Result<()> {
     let parse = |text: &String| {
-        let parts = text.split_once('=').filter(|(resource, policy)| !resource.is_empty() && !policy.is_empty());
+        let parts = text.split_once('=').map(|(resource, policy)| (resource.trim(), policy.trim()));
+        let parts = parts.filter(|(resource, policy)| !resource.is_empty() && !policy.is_empty());
         let wrong = || usage(format!("--set {text:?}: RESOURCE=POLICY is expected"));
         parts.map(|(resource, policy)| (resource.to_owned(), policy.to_owned())).ok_or_else(wrong)
     };

@@ -16,6 +16,7 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 
 use crate::arguments::VerifyArgs;
+use crate::artifact::explained;
 use crate::display::line;
 use crate::failure::usage;
 use crate::files;
@@ -87,5 +88,5 @@ fn block_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 fn read_block(path: &Path) -> anyhow::Result<Block> {
     let bytes = files::read(path)?;
-    Block::decode(bytes).with_context(|| format!("{}: not a block", path.display()))
+    explained(Block::decode(bytes.clone()), &bytes).with_context(|| format!("{}: not a block", path.display()))
 }

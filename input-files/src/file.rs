@@ -86,6 +86,18 @@ pub fn read_at_most(path: &Path, bytes_max: u64) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
+/// Checks a file or folder that a setting names, without reading it.
+///
+/// # Errors
+/// It does not exist, or this process may not open it.
+pub fn check_readable(path: &Path) -> Result<(), FileError> {
+    let check = || {
+        // Opening a pipe would wait for its writer, and a folder may be usable without being listed.
+        if std::fs::metadata(path)?.is_file() { File::open(path).map(drop) } else { Ok(()) }
+    };
+    check().map_err(|error| FileError::new(path, error))
+}
+
 /// The text of a file: see [`text::decode`].
 ///
 /// # Errors
@@ -124,6 +136,7 @@ mod tests {
             assert!(text.starts_with(folder.path().to_str().unwrap()) && text.contains(cause), "{text}");
         };
         named(read(&file).unwrap_err(), "No such file");
+        named(check_readable(&file).unwrap_err(), "No such file");
         named(read(folder.path()).unwrap_err(), "a folder");
         std::fs::write(&file, b"\0\0\0\0\x01").unwrap();
         assert_eq!(read_at_most(&file, 5).unwrap().len(), 5);

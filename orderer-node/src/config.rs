@@ -11,10 +11,10 @@ mod group_life;
 mod listen_address;
 #[cfg(test)]
 mod manual;
+mod needed_files;
 pub mod orderer_yaml;
 mod services;
 mod toml_file;
-pub(crate) mod unknown_key;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -78,7 +78,7 @@ fn main() -> ExitCode {
 }
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
-    let config = Config::load(config)?;
+    let config = Config::load_and_check(config)?;
     let filter = EnvFilter::try_new(&config.log)?;
     plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));

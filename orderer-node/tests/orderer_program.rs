@@ -49,7 +49,8 @@ fn what_keeps_it_from_starting_is_the_last_line() {
     std::fs::write(&file, "General: {TLS: {Enabled: true, Certificate: a, PrivateKey: b}}\n").unwrap();
     let (code, text) = told(&orderer(dir.path(), &[], &[]).output().unwrap());
     let last = text.lines().last().unwrap();
-    let expected = format!("orderer: cannot read {}: No such file", dir.path().join("msp/signcerts").display());
+    let (file, msp) = (file.display(), dir.path().join("msp"));
+    let expected = format!("orderer: {file}: General.LocalMSPDir is not set, and its default is {msp:?}, which cannot");
     assert_eq!((code, last.starts_with(&expected), last.matches("No such file").count()), (Some(1), true, 1), "{text}");
 
     assert_eq!(told(&orderer(dir.path(), &["stop"], &[]).output().unwrap()).0, Some(2));

@@ -1,6 +1,6 @@
 //! Parsing of an organisation's group from the JSON that `configtxgen -printOrg` prints.
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -19,8 +19,8 @@ use prost::Message;
 use serde_json::Value as Json;
 
 /// Reads the group of an organisation.
-pub(crate) fn read_organization(text: &[u8]) -> anyhow::Result<Group> {
-    let json: Json = serde_json::from_slice(text).context("not JSON")?;
+pub(crate) fn read_organization(text: &str) -> anyhow::Result<Group> {
+    let json: Json = serde_json::from_str(text).context("not JSON")?;
     let mut group = Group { mod_policy: text_at(&json, "mod_policy")?, ..Group::default() };
     for (key, entry) in object_at(&json, "values")? {
         let value = value(key, field(entry, "value")).with_context(|| format!("value {key}"))?;
@@ -44,18 +44,28 @@ pub(crate) fn read_organization(text: &[u8]) -> anyhow::Result<Group> {
 fn value(key: &str, json: &Json) -> anyhow::Result<Bytes> {
     let bytes = match key {
         "MSP" => msp(json)?.encode_to_vec(),
-        "Endpoints" => OrdererAddresses { addresses: texts_at(json, "addresses")? }.encode_to_vec(),
+        "Endpoints" => {
+            let addresses = texts_at(json, "addresses")?;
+            addresses.iter().try_for_each(|address| check_address(address))?;
+            OrdererAddresses { addresses }.encode_to_vec()
+        }
         "AnchorPeers" => {
             let peer = |json: &Json| {
                 let port = i32::try_from(number_at(json, "port")?).context("port")?;
-                anyhow::Ok(AnchorPeer { host: text_at(json, "host")?, port })
+                let host = text_at(json, "host")?;
+                check_address(&format!("{host}:{port}"))?;
+                anyhow::Ok(AnchorPeer { host, port })
             };
-            let anchor_peers = list_at(json, "anchor_peers").iter().map(peer).collect::<Result<_, _>>()?;
+            let anchor_peers = list_at(json, "anchor_peers")?.iter().map(peer).collect::<Result<_, _>>()?;
             AnchorPeers { anchor_peers }.encode_to_vec()
         }
         _ => bail!("an organisation has the values MSP, Endpoints and AnchorPeers only"),
     };
     Ok(bytes.into())
+}
+
+fn check_address(address: &str) -> anyhow::Result<()> {
+    input_files::address::host_and_port(address).map(drop).map_err(|why| anyhow!("{address:?} {why}"))
 }
 
 fn msp(json: &Json) -> anyhow::Result<MspConfig> {
@@ -70,7 +80,7 @@ fn msp(json: &Json) -> anyhow::Result<MspConfig> {
             identity_identifier_hash_function: text_at(json, "identity_identifier_hash_function")?,
         })
     });
-    let units = list_at(json, "organizational_unit_identifiers").iter().map(ou_identifier);
+    let units = list_at(json, "organizational_unit_identifiers")?.iter().map(ou_identifier);
     if present(json, "signing_identity").is_some() {
         bail!("signing_identity: a private key has no place in a channel");
     }
@@ -93,7 +103,9 @@ fn msp(json: &Json) -> anyhow::Result<MspConfig> {
 fn node_ous(json: &Json) -> anyhow::Result<FabricNodeOUs> {
     let unit = |key: &str| present(json, key).map(ou_identifier).transpose();
     Ok(FabricNodeOUs {
-        enable: field(json, "enable").as_bool().unwrap_or_default(),
+        enable: present(json, "enable")
+            .map_or(Some(false), Json::as_bool)
+            .context("enable: true or false is expected")?,
         client_ou_identifier: unit("client_ou_identifier")?,
         peer_ou_identifier: unit("peer_ou_identifier")?,
         admin_ou_identifier: unit("admin_ou_identifier")?,
@@ -124,7 +136,7 @@ fn policy(json: &Json) -> anyhow::Result<PolicyBody> {
 
 fn signature_policy(json: &Json) -> anyhow::Result<SignaturePolicyEnvelope> {
     let version = i32::try_from(number_at(json, "version")?).context("version")?;
-    let identities = list_at(json, "identities").iter().map(principal).collect::<Result<_, _>>()?;
+    let identities = list_at(json, "identities")?.iter().map(principal).collect::<Result<_, _>>()?;
     Ok(SignaturePolicyEnvelope { version, rule: Some(rule(field(json, "rule"))?), identities })
 }
 
@@ -134,7 +146,7 @@ fn rule(json: &Json) -> anyhow::Result<SignaturePolicy> {
         (Some(index), None) => RuleType::SignedBy(i32::try_from(number(index)?).context("signed_by")?),
         (None, Some(part)) => RuleType::NOutOf(NOutOf {
             n: i32::try_from(number_at(part, "n")?).context("n")?,
-            rules: list_at(part, "rules").iter().map(rule).collect::<Result<_, _>>()?,
+            rules: list_at(part, "rules")?.iter().map(rule).collect::<Result<_, _>>()?,
         }),
         _ => bail!("a rule is either signed_by or n_out_of"),
     };
@@ -183,17 +195,21 @@ fn object_at<'a>(json: &'a Json, key: &str) -> anyhow::Result<impl Iterator<Item
     Ok(entries.into_iter().flatten())
 }
 
-fn list_at<'a>(json: &'a Json, key: &str) -> &'a [Json] {
-    field(json, key).as_array().map_or(&[], Vec::as_slice)
+fn list_at<'a>(json: &'a Json, key: &str) -> anyhow::Result<&'a [Json]> {
+    match field(json, key) {
+        Json::Null => Ok(&[]),
+        Json::Array(items) => Ok(items),
+        _ => bail!("{key}: a list in brackets is expected"),
+    }
 }
 
 fn texts_at(json: &Json, key: &str) -> anyhow::Result<Vec<String>> {
     let text = |json: &Json| json.as_str().map(str::to_owned).with_context(|| format!("{key}: not a list of texts"));
-    list_at(json, key).iter().map(text).collect()
+    list_at(json, key)?.iter().map(text).collect()
 }
 
 fn blobs_at(json: &Json, key: &str) -> anyhow::Result<Vec<Bytes>> {
-    list_at(json, key).iter().map(|json| blob(json).with_context(|| key.to_owned())).collect()
+    list_at(json, key)?.iter().map(|json| blob(json).with_context(|| key.to_owned())).collect()
 }
 
 fn text_at(json: &Json, key: &str) -> anyhow::Result<String> {
@@ -208,7 +224,10 @@ fn number_at(json: &Json, key: &str) -> anyhow::Result<i64> {
 fn number(json: &Json) -> anyhow::Result<i64> {
     match json {
         Json::Null => Ok(0),
-        Json::Number(number) => number.as_i64().context("not a whole number"),
+        Json::Number(number) => number
+            .as_i64()
+            .or_else(|| input_files::value::number(&number.to_string()).ok())
+            .context("not a whole number"),
         Json::String(text) => Ok(text.parse()?),
         _ => bail!("not a number"),
     }

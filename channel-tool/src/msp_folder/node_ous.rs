@@ -1,13 +1,14 @@
 //! The organizational units in `config.yaml` of an MSP folder.
 //!
-//! The file is written by tools or copied from examples, always in YAML's block style with one key on a line. Only
-//! that style is read; anything else is an error that names its line.
+//! An unknown key is an error that names its line, where Fabric would ignore it and leave a role undefined.
 
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use fabric_proto::msp::{FabricNodeOUs, FabricOuIdentifier};
+use input_files::value;
+use input_files::yaml::{self, Content, Entry, Node};
 
 use crate::files;
 
@@ -24,108 +25,86 @@ pub(super) fn read(folder: &Path) -> anyhow::Result<Units> {
     if !path.exists() {
         return Ok(Units::default());
     }
-    let name = || path.display().to_string();
-    let bytes = files::read(&path)?;
-    let text = std::str::from_utf8(&bytes).with_context(name)?;
-    parse(text, |certificate| files::read(&folder.join(certificate))).with_context(name)
+    let text = input_files::read_text(&path)?;
+    parse(&text, |certificate| files::read_certificate(&folder.join(certificate)))
+        .with_context(|| path.display().to_string())
 }
 
 fn parse(text: &str, read_certificate: impl Fn(&str) -> anyhow::Result<Bytes>) -> anyhow::Result<Units> {
     let mut units = Units::default();
-    let mut node_ous = FabricNodeOUs::default();
-    for Entry { line, path, value } in entries(text)? {
-        let keys: Vec<&str> = path.iter().map(String::as_str).collect();
-        let (unit, field) = match keys[..] {
-            ["NodeOUs" | "OrganizationalUnitIdentifiers"] if value.is_empty() => continue,
-            ["NodeOUs", "Enable"] => {
-                node_ous.enable = value.parse().with_context(|| format!("line {line}: Enable is true or false"))?;
-                continue;
+    for entry in entries(&yaml::read(text)?)? {
+        match (entry.key.as_str(), &entry.value.content) {
+            ("NodeOUs", _) => units.node_ous = node_ous(&entry.value, &read_certificate)?,
+            ("OrganizationalUnitIdentifiers", Content::Nothing) => {}
+            ("OrganizationalUnitIdentifiers", Content::List(items)) => {
+                let read = items.iter().map(|item| unit(item, &read_certificate));
+                units.organizational_unit_identifiers = read.collect::<Result<_, _>>()?;
             }
-            ["NodeOUs", role] | ["NodeOUs", role, _] => {
-                let unit = match role {
-                    "ClientOUIdentifier" => &mut node_ous.client_ou_identifier,
-                    "PeerOUIdentifier" => &mut node_ous.peer_ou_identifier,
-                    "AdminOUIdentifier" => &mut node_ous.admin_ou_identifier,
-                    "OrdererOUIdentifier" => &mut node_ous.orderer_ou_identifier,
-                    _ => bail!("line {line}: the key {role} is not known"),
-                };
-                (unit.get_or_insert_default(), keys.get(2).copied())
-            }
-            ["OrganizationalUnitIdentifiers", item, field] if item.starts_with('-') => {
-                let (list, position) = (&mut units.organizational_unit_identifiers, item.len() - 1);
-                if list.len() <= position {
-                    list.resize_with(position + 1, FabricOuIdentifier::default);
-                }
-                (&mut list[position], Some(field))
-            }
-            _ => bail!("line {line}: the key {} is not known", keys.join(".")),
-        };
-        match field {
-            None if value.is_empty() => {}
-            Some("Certificate") if value.is_empty() => {}
-            Some("Certificate") => {
-                unit.certificate = read_certificate(&value).with_context(|| format!("line {line}"))?;
-            }
-            Some("OrganizationalUnitIdentifier") => unit.organizational_unit_identifier = value,
-            _ => bail!("line {line}: the key {} is not known", keys.join(".")),
+            ("OrganizationalUnitIdentifiers", _) => bail!("line {}: a list is expected", entry.line),
+            _ => return Err(unknown(entry)),
         }
     }
-    units.node_ous = node_ous.enable.then_some(node_ous);
     Ok(units)
 }
 
-/// One line with a key: all keys above it, and its value, which may be empty.
-#[derive(Debug)]
-struct Entry {
-    line: usize,
-    path: Vec<String>,
-    value: String,
-}
-
-fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
-    let mut entries = Vec::new();
-    // The open keys, each with twice its indentation. The dash of a list item counts one deeper than its column,
-    // because an item need not be indented below its list. Item n is named by n + 1 dashes.
-    let mut open: Vec<(usize, String)> = Vec::new();
-    let mut items = 0;
-    for (line, raw) in (1..).zip(text.lines().take(LINES_MAX)) {
-        let content = without_comment(raw).trim_end();
-        let mut rest = content.trim_start_matches(' ');
-        let mut column = content.len() - rest.len();
-        if rest.is_empty() || rest == "---" {
-            continue;
-        }
-        if let Some(item) = rest.strip_prefix("- ") {
-            open.retain(|(depth, _)| *depth < 2 * column + 1);
-            items = if open.len() == 1 { items + 1 } else { bail!("line {line}: a list is not expected here") };
-            open.push((2 * column + 1, "-".repeat(items)));
-            rest = item.trim_start_matches(' ');
-            column = content.len() - rest.len();
-        }
-        let colon = rest.find(':').filter(|at| matches!(rest.as_bytes().get(at + 1), None | Some(b' ')));
-        let Some(colon) = colon else {
-            bail!("line {line}: `Key: value` is expected");
+fn node_ous(node: &Node, read_certificate: &ReadCertificate<'_>) -> anyhow::Result<Option<FabricNodeOUs>> {
+    let mut roles = FabricNodeOUs::default();
+    for entry in entries(node)? {
+        let role = match entry.key.as_str() {
+            "Enable" => {
+                let wrong = |why| anyhow!("line {}: Enable {why}", entry.line);
+                roles.enable = value::boolean(text(&entry.value)?).map_err(wrong)?;
+                continue;
+            }
+            "ClientOUIdentifier" => &mut roles.client_ou_identifier,
+            "PeerOUIdentifier" => &mut roles.peer_ou_identifier,
+            "AdminOUIdentifier" => &mut roles.admin_ou_identifier,
+            "OrdererOUIdentifier" => &mut roles.orderer_ou_identifier,
+            _ => return Err(unknown(entry)),
         };
-        open.retain(|(depth, _)| *depth < 2 * column);
-        open.push((2 * column, rest[..colon].to_owned()));
-        let path = open.iter().map(|(_, key)| key.clone()).collect();
-        entries.push(Entry { line, path, value: unquoted(rest[colon + 1..].trim()).to_owned() });
+        // Fabric leaves out a role whose unit has no name.
+        *role = Some(unit(&entry.value, read_certificate)?).filter(|it| !it.organizational_unit_identifier.is_empty());
     }
-    Ok(entries)
+    Ok(roles.enable.then_some(roles))
 }
 
-/// A comment begins at `#` at the start of a line or after a space.
-fn without_comment(line: &str) -> &str {
-    let is_comment = |at: &usize| *at == 0 || line.as_bytes().get(at - 1) == Some(&b' ');
-    line.match_indices('#').map(|(at, _)| at).find(is_comment).map_or(line, |at| &line[..at])
+fn unit(node: &Node, read_certificate: &ReadCertificate<'_>) -> anyhow::Result<FabricOuIdentifier> {
+    let mut unit = FabricOuIdentifier::default();
+    for entry in entries(node)? {
+        match (entry.key.as_str(), text(&entry.value)?) {
+            ("Certificate", "") => {}
+            ("Certificate", file) => {
+                unit.certificate =
+                    read_certificate(file).with_context(|| format!("line {}: Certificate", entry.line))?;
+            }
+            ("OrganizationalUnitIdentifier", name) => name.clone_into(&mut unit.organizational_unit_identifier),
+            _ => return Err(unknown(entry)),
+        }
+    }
+    Ok(unit)
 }
 
-fn unquoted(value: &str) -> &str {
-    let within = |quote: char| value.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote));
-    within('"').or_else(|| within('\'')).unwrap_or(value)
+type ReadCertificate<'a> = dyn Fn(&str) -> anyhow::Result<Bytes> + 'a;
+
+fn entries(node: &Node) -> anyhow::Result<&[Entry]> {
+    match &node.content {
+        Content::Nothing => Ok(&[]),
+        Content::Section(entries) => Ok(entries),
+        Content::Text(_) | Content::List(_) => bail!("line {}: `Key: value` is expected", node.line),
+    }
 }
 
-const LINES_MAX: usize = 1000;
+fn text(node: &Node) -> anyhow::Result<&str> {
+    match &node.content {
+        Content::Nothing => Ok(""),
+        Content::Text(text) => Ok(text),
+        Content::Section(_) | Content::List(_) => bail!("line {}: one value is expected", node.line),
+    }
+}
+
+fn unknown(entry: &Entry) -> anyhow::Error {
+    anyhow!("line {}: the key {} is not known", entry.line, entry.key)
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -154,6 +133,14 @@ mod tests {
     }
 
     #[test]
+    fn every_style_of_yaml_is_read() {
+        let plain = units("NodeOUs:\n  Enable: true\n  PeerOUIdentifier:\n    OrganizationalUnitIdentifier: peer\n");
+        let flow =
+            "NodeOUs: {Enable: yes, PeerOUIdentifier: {OrganizationalUnitIdentifier: peer}, AdminOUIdentifier: }";
+        assert_eq!(units(flow).unwrap(), plain.unwrap());
+    }
+
+    #[test]
     fn units_that_are_off_are_absent() {
         assert_eq!(units("NodeOUs:\n  Enable: false\n").unwrap(), Units::default());
         assert_eq!(units("").unwrap(), Units::default());
@@ -163,10 +150,9 @@ mod tests {
     fn other_content_is_an_error_with_its_line() {
         for (text, line) in [
             ("NodeOUs:\n  Enabled: true\n", "line 2"),
-            ("NodeOUs: {Enable: true}\n", "line 1"),
             ("\nnothing\n", "line 2"),
             ("- a: b\n", "line 1"),
-            ("NodeOUs:\n  Enable: yes\n", "line 2"),
+            ("NodeOUs:\n  Enable: sure\n", "line 2"),
         ] {
             let error = format!("{:#}", units(text).unwrap_err());
             assert!(error.contains(line), "{text}: {error}");

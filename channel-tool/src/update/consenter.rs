@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use fabric_channel::authoring::edit::{
     ConsenterEdit, ConsenterSelector, EditError, NewConsenter, add_consenter, endpoints, remove_consenter,
@@ -9,6 +10,7 @@ use fabric_channel::authoring::edit::{
 };
 use fabric_channel::config_tree::ConfigTree;
 
+use super::address::address;
 use super::draft::write_draft;
 use crate::arguments::{ConsenterAddArgs, ConsenterCommand, ConsenterName, ConsenterRemoveArgs, ConsenterReplaceArgs};
 use crate::failure::usage;
@@ -23,17 +25,17 @@ pub(super) fn run(command: ConsenterCommand, report: &mut String) -> anyhow::Res
 }
 
 fn add(arguments: &ConsenterAddArgs, report: &mut String) -> anyhow::Result<()> {
-    let (host, port) = address(&arguments.address)?;
+    let (host, port) = address("--address", &arguments.address)?;
     let consenter = NewConsenter {
         id: arguments.id,
         host,
         port,
         msp_id: arguments.msp_id.clone(),
-        identity_pem: read_optional(arguments.identity.as_deref())?,
-        client_tls_cert_pem: files::read(&arguments.client_tls)?,
-        server_tls_cert_pem: files::read(&arguments.server_tls)?,
+        identity_pem: read_optional("--identity", arguments.identity.as_deref())?,
+        client_tls_cert_pem: files::read_certificate(&arguments.client_tls).context("--client-tls")?,
+        server_tls_cert_pem: files::read_certificate(&arguments.server_tls).context("--server-tls")?,
     };
-    let endpoint = arguments.endpoint.as_deref().map(endpoint).transpose()?;
+    let endpoint = arguments.endpoint.as_deref().map(new_endpoint).transpose()?;
     write_draft(&arguments.draft, report, |tree| {
         add_consenter(tree, &consenter)?;
         let Some((organization, address)) = endpoint else {
@@ -71,15 +73,15 @@ fn remove_endpoint(tree: &mut ConfigTree, organization: &str, address: &str) -> 
 }
 
 fn replace(arguments: &ConsenterReplaceArgs, report: &mut String) -> anyhow::Result<()> {
-    let moved = arguments.address.as_deref().map(address).transpose()?;
+    let moved = arguments.address.as_deref().map(|text| address("--address", text)).transpose()?;
     let (host, port) = moved.unzip();
     let edit = ConsenterEdit {
         host,
         port,
         msp_id: arguments.msp_id.clone(),
-        identity_pem: read_optional(arguments.identity.as_deref())?,
-        client_tls_cert_pem: read_optional(arguments.client_tls.as_deref())?,
-        server_tls_cert_pem: read_optional(arguments.server_tls.as_deref())?,
+        identity_pem: read_optional("--identity", arguments.identity.as_deref())?,
+        client_tls_cert_pem: read_optional("--client-tls", arguments.client_tls.as_deref())?,
+        server_tls_cert_pem: read_optional("--server-tls", arguments.server_tls.as_deref())?,
     };
     let which = selector(&arguments.name);
     write_draft(&arguments.draft, report, |tree| Ok(replace_consenter(tree, &which, &edit)?))
@@ -92,24 +94,19 @@ fn selector(name: &ConsenterName) -> ConsenterSelector {
     }
 }
 
-fn read_optional(path: Option<&Path>) -> anyhow::Result<Option<Bytes>> {
-    path.map(files::read).transpose()
+fn read_optional(flag: &'static str, path: Option<&Path>) -> anyhow::Result<Option<Bytes>> {
+    path.map(files::read_certificate).transpose().context(flag)
 }
 
-/// `ORG=host:port`
+fn new_endpoint(text: &str) -> anyhow::Result<(String, String)> {
+    let (organization, at) = endpoint(text)?;
+    let (host, port) = address("--endpoint", &at)?;
+    Ok((organization, format!("{host}:{port}")))
+}
+
+/// `ORG=host:port`. The address is not validated, so that one that nobody can dial can be removed.
 fn endpoint(text: &str) -> anyhow::Result<(String, String)> {
     let wrong = || usage(format!("--endpoint {text:?}: ORG=host:port is expected"));
     let (organization, at) = text.split_once('=').ok_or_else(wrong)?;
-    address(at)?;
     Ok((organization.to_owned(), at.to_owned()))
-}
-
-/// `host:port`
-pub(super) fn address(text: &str) -> anyhow::Result<(String, u16)> {
-    let parts =
-        text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok().filter(|port| *port > 0)?)));
-    match parts {
-        Some((host, port)) if !host.is_empty() => Ok((host.to_owned(), port)),
-        _ => Err(usage(format!("{text:?} is no address: host:port is expected"))),
-    }
 }

@@ -9,11 +9,11 @@ use fabric_proto::common::OrdererAddresses;
 use fabric_proto::protos::{AnchorPeer, AnchorPeers};
 use prost::Message;
 
-use super::consenter::address;
+use super::address::{address, addresses};
 use super::draft::write_draft;
 use crate::arguments::{OrgAddArgs, OrgName, OrgRemoveArgs};
 use crate::failure::usage;
-use crate::{files, json, msp_folder};
+use crate::{json, msp_folder};
 
 pub(super) fn add(arguments: &OrgAddArgs, report: &mut String) -> anyhow::Result<()> {
     let (side, name) = side_and_name(&arguments.name)?;
@@ -43,22 +43,25 @@ fn definition(arguments: &OrgAddArgs, side: OrganizationSide) -> anyhow::Result<
     if let Some(why) = unfit {
         return Err(usage(why));
     }
-    arguments.endpoints.iter().try_for_each(|endpoint| address(endpoint).map(drop))?;
-    let anchor_peers = arguments.anchor_peers.iter().map(|peer| address(peer)).collect::<Result<Vec<_>, _>>()?;
+    let endpoints = addresses("--endpoints", &arguments.endpoints)?;
+    let anchor_peers =
+        arguments.anchor_peers.iter().map(|peer| address("--anchor-peers", peer)).collect::<Result<Vec<_>, _>>()?;
     let path = &arguments.definition;
+    input_files::check_readable(path).context("--definition")?;
     if !path.is_dir() {
         if arguments.msp_id.is_some() {
             return Err(usage("--msp-id is for an MSP folder; JSON brings its own"));
         }
-        let group = json::read_organization(&files::read(path)?).with_context(|| path.display().to_string())?;
-        return Ok(with_addresses(group, &arguments.endpoints, &anchor_peers));
+        let text = input_files::read_text(path).context("--definition")?;
+        let group = json::read_organization(&text).with_context(|| path.display().to_string())?;
+        return Ok(with_addresses(group, &endpoints, &anchor_peers));
     }
     let msp_id = arguments.msp_id.as_deref();
     let msp_id = msp_id.ok_or_else(|| usage("an MSP folder needs --msp-id"))?;
     let msp = msp_folder::definition(path, msp_id)?;
     Ok(match side {
         OrganizationSide::Application => application_organization(msp_id, &msp, &anchor_peers),
-        OrganizationSide::Orderer => orderer_organization(msp_id, &msp, &arguments.endpoints),
+        OrganizationSide::Orderer => orderer_organization(msp_id, &msp, &endpoints),
     })
 }
 

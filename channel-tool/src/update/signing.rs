@@ -8,6 +8,7 @@ use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
 use crate::arguments::{SignArgs, WrapArgs};
+use crate::artifact::read_update;
 use crate::display::{self, line};
 use crate::msp_folder::SigningIdentity;
 use crate::{files, time};
@@ -17,7 +18,7 @@ pub(super) fn sign(arguments: &SignArgs, report: &mut String) -> anyhow::Result<
     let signer = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     for path in &arguments.files {
         let name = || path.display().to_string();
-        let mut update = SignedUpdate::read(&files::read(path)?).with_context(name)?;
+        let mut update = read_update(path)?;
         if has_signed(&update, signer.creator()) {
             bail!("{}: {signer} has signed it already", name());
         }
@@ -39,8 +40,7 @@ fn has_signed(update: &SignedUpdate, creator: &Bytes) -> bool {
 /// Makes the envelope that can be sent.
 pub(super) fn wrap(arguments: &WrapArgs, report: &mut String) -> anyhow::Result<()> {
     let sender = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
-    let name = || arguments.file.display().to_string();
-    let update = SignedUpdate::read(&files::read(&arguments.file)?).with_context(name)?;
+    let update = read_update(&arguments.file)?;
     let payload = update.to_payload(&signature_header(&sender)?, time::now_unix_s());
     let envelope = canonical::encode(&payload, &sender.sign(&payload));
     let out = arguments.out.as_deref().unwrap_or(&arguments.file);

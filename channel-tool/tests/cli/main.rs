@@ -4,6 +4,7 @@
 
 mod explain;
 mod inspect;
+mod saved_forms;
 mod update;
 mod verify;
 
@@ -17,13 +18,13 @@ struct Ended {
     error: String,
 }
 
-/// Calls the program. Arguments are separated by spaces; `{d}` is the folder of test data, `{b}` that of real blocks,
+/// Calls the program. Arguments are separated by spaces, and `{s}` is a space in one; `{d}` is the folder of test data, `{b}` that of real blocks,
 /// `{t}` the given folder.
 fn channel(arguments: &str, temporary: &Path) -> Ended {
     let blocks = format!("{}/../fabric-channel/tests/data", env!("CARGO_MANIFEST_DIR"));
     let arguments = arguments.split(' ').map(|argument| {
         let argument = argument.replace("{d}", data("").to_str().unwrap()).replace("{b}", &blocks);
-        argument.replace("{t}", temporary.to_str().unwrap())
+        argument.replace("{s}", " ").replace("{t}", temporary.to_str().unwrap())
     });
     let output = Command::new(env!("CARGO_BIN_EXE_channel")).args(arguments).output().unwrap();
     Ended {

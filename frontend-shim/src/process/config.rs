@@ -18,6 +18,7 @@ use fabric_proto::ChannelId;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
+use serde::de::Error as _;
 
 pub use self::error::SettingsError;
 use self::file::Written;
@@ -88,10 +89,12 @@ impl Settings {
     /// # Errors
     /// [`SettingsError`]: what is wrong, and in which file.
     pub fn load(path: &Path) -> Result<Self, SettingsError> {
-        let text =
-            std::fs::read_to_string(path).map_err(|source| SettingsError::Unreadable { path: path.into(), source })?;
-        let written: Written = toml::from_str(&text)
-            .map_err(|source| SettingsError::Syntax { path: path.into(), source: source.into() })?;
+        let text = input_files::read_text(path)
+            .map_err(|error| SettingsError::Unreadable { path: error.path, source: error.cause.into() })?;
+        let written: Written = input_files::toml::read(&text).map_err(|error| SettingsError::Syntax {
+            path: path.into(),
+            source: toml::de::Error::custom(error).into(),
+        })?;
         written.resolve(path)
     }
 }

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use clap::{Args, Parser, Subcommand};
 use fabric_proto::ChannelId;
+use input_files::value;
 use orderer_node::client::OUTSTANDING_MAX;
 
 use super::metrics::timeline::Event;
@@ -13,7 +14,7 @@ use super::mix::Mix;
 
 /// The whole command line: a load, or something else.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "loadgen", version, args_conflicts_with_subcommands = true)]
+#[command(name = "loadgen", version, args_conflicts_with_subcommands = true, after_help = EARLIER_NAMES)]
 pub struct Cli {
     /// Something else than a load.
     #[command(subcommand)]
@@ -27,6 +28,7 @@ pub struct Cli {
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
     /// Sign envelopes and write them to a file, for --from
+    #[command(after_help = EARLIER_NAMES)]
     Sign(SignArgs),
     /// Make one page of what one or several loads have written with --json
     Report(ReportArgs),
@@ -50,10 +52,10 @@ pub struct SignArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["msp", "mspid"], required_unless_present = "msp")]
     pub network: Option<PathBuf>,
     /// The client's MSP folder
-    #[arg(long, value_name = "DIR", requires_all = ["mspid", "channel"])]
+    #[arg(long = "msp-dir", alias = "msp", value_name = "DIR", requires_all = ["mspid", "channel"])]
     pub msp: Option<PathBuf>,
     /// The MSP ID of its organisation
-    #[arg(long, value_name = "ID", requires = "msp")]
+    #[arg(long = "msp-id", alias = "mspid", value_name = "ID", requires = "msp")]
     pub mspid: Option<String>,
     /// The channel
     #[arg(long, value_name = "NAME", value_parser = parse_channel)]
@@ -89,10 +91,10 @@ pub struct LoadgenArgs {
     #[arg(long, value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
     /// The client's MSP folder
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "msp-dir", alias = "msp", value_name = "DIR")]
     pub msp: Option<PathBuf>,
     /// The MSP ID of its organisation
-    #[arg(long, value_name = "ID")]
+    #[arg(long = "msp-id", alias = "mspid", value_name = "ID")]
     pub mspid: Option<String>,
     /// A channel; may be repeated: the load is spread evenly. Of a network.json all, unless some are named
     #[arg(long = "channel", value_name = "NAME", value_parser = parse_channel)]
@@ -205,7 +207,7 @@ fn parse_channel(text: &str) -> Result<ChannelId, String> {
 }
 
 fn parse_size(text: &str) -> Result<usize, String> {
-    parse_number(text, 0, SIZE_MAX)
+    parse_number(&value::bytes(text)?.to_string(), 0, SIZE_MAX)
 }
 
 fn parse_outstanding(text: &str) -> Result<NonZeroUsize, String> {
@@ -213,7 +215,7 @@ fn parse_outstanding(text: &str) -> Result<NonZeroUsize, String> {
 }
 
 fn parse_opaque(text: &str) -> Result<usize, String> {
-    parse_number(text, 1, OPAQUE_MAX)
+    parse_number(&value::bytes(text)?.to_string(), 1, OPAQUE_MAX)
 }
 
 fn parse_receivers(text: &str) -> Result<usize, String> {
@@ -241,6 +243,9 @@ fn parse_number(text: &str, min: usize, max: usize) -> Result<usize, String> {
     if (min..=max).contains(&number) { Ok(number) } else { Err(format!("not between {min} and {max}")) }
 }
 
+const EARLIER_NAMES: &str = "Earlier names:
+      --msp <DIR>   Same as --msp-dir
+      --mspid <ID>  Same as --msp-id";
 /// More than one machine can send.
 const RATE_MAX: i64 = 1_000_000;
 /// Far more than any channel takes.
@@ -294,6 +299,15 @@ mod tests {
         assert_eq!((any.endpoints.len(), any.unix_sockets.len(), any.channels.len()), (2, 1, 2));
         assert_eq!(any.processes, [NamedProcess { name: "o".to_owned(), pid: 7 }]);
         assert_eq!(parse("--network n --rates 500,1000,2000 --for 10 --ramp 2").unwrap().rates, [500, 1000, 2000]);
+    }
+
+    #[test]
+    fn the_msp_is_named_as_in_the_other_programs_or_as_before() {
+        for flags in ["--msp-dir m --msp-id O", "--msp m --mspid O"] {
+            let parsed = parse(&format!("--endpoint a:1 --channel c --size 4KB {flags}")).unwrap();
+            assert_eq!((parsed.msp, parsed.mspid, parsed.size), (Some("m".into()), Some("O".into()), 4096));
+            assert!(Cli::try_parse_from(format!("loadgen sign --channel c -n 5 --out f {flags}").split(' ')).is_ok());
+        }
     }
 
     #[test]

@@ -57,7 +57,7 @@ fn start() -> anyhow::Result<()> {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let environment: Environment = variables.map(|(name, value)| (text(name), text(value))).collect();
     let working_dir = std::env::current_dir().context("there is no working directory")?;
-    let loaded = orderer_yaml::load(&environment, &working_dir)?;
+    let loaded = orderer_yaml::load_and_check(&environment, &working_dir)?;
     let log = logging::start(&loaded.config.log, &loaded.config.log_format)?;
     tracing::info!(version = version::VERSION, commit = version::COMMIT, file = %loaded.path.display(), "starting");
     for notice in &loaded.notices {

@@ -2,10 +2,11 @@
 //!
 //! The operator of a stock orderer can start this node on the existing files. They yield the same [`Resolved`] as the
 //! TOML form; settings of this implementation are in one added section, `BFT`. The environment is an argument and is
-//! never read from the process, and only [`load`] reads a file.
+//! never read from the process, and [`parse`] does not look at the disk.
 //!
 //! * Keys are found whatever their case; values are durations, sizes, booleans and lists as Go and Fabric write them.
-//! * A relative path is relative to the folder of the file.
+//! * A relative path is relative to the folder of the file. Where Fabric starts at the working directory, what exists
+//!   there is found too.
 //! * An unknown key or variable is logged once and ignored, an impossible value is an error that names where it was
 //!   written.
 //! * Known keys that mean nothing here are listed in one line for each reason.
@@ -15,22 +16,26 @@ mod cluster;
 mod collect;
 mod environment;
 mod error;
+mod journals;
 mod keys;
 mod notice;
+mod paths;
 mod resolve;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod tree;
-mod value;
 
 use std::path::{Path, PathBuf};
+
+use input_files::yaml::{self, NotYaml};
 
 use self::collect::Collection;
 pub use self::environment::Environment;
 pub use self::error::{OrdererYamlError, Origin};
 pub use self::notice::{Notice, Weight};
+use self::settings::Settings;
 use crate::config::Resolved;
+use crate::config::needed_files::needed_files;
 
 /// A configuration that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,10 +54,30 @@ pub struct Loaded {
 /// # Errors
 /// See [`OrdererYamlError`]; the text names the file and the line, or the variable.
 pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
+    load_settings(environment, working_dir).map(|(loaded, _)| loaded)
+}
+
+/// As [`load`], for a node that is about to start.
+///
+/// # Errors
+/// Also a file that the node needs and cannot open, with the key and the line or variable that names it.
+pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
+    let (loaded, settings) = load_settings(environment, working_dir)?;
+    for file in needed_files(&loaded.config) {
+        input_files::check_readable(file.path).map_err(|error| paths::unreadable(&settings, file.yaml_key, &error))?;
+    }
+    Ok(loaded)
+}
+
+fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
     let path = find(environment, working_dir)?;
-    let text =
-        std::fs::read_to_string(&path).map_err(|source| OrdererYamlError::Read { path: path.clone(), source })?;
-    parse(&text, &path, environment)
+    let text = input_files::read_text(&path)
+        .map_err(|error| OrdererYamlError::Read { path: error.path, source: error.cause.into() })?;
+    let (mut settings, mut notices) = collect(&text, &path, environment)?;
+    paths::locate(&mut settings, working_dir, &mut notices);
+    let mut config = resolve::resolve(&settings, environment, &mut notices)?;
+    config.journal_dir = config.journal_dir.and_then(|wal| journals::place(wal, &config.data_dir, &mut notices));
+    Ok((Loaded { path, config, notices }, settings))
 }
 
 /// Reads the text of a file that is, or would be, at `path`.
@@ -60,14 +85,17 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
 /// # Errors
 /// As [`load`], except for the finding and reading.
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loaded, OrdererYamlError> {
-    let form =
-        |error: tree::NotYaml| OrdererYamlError::Form { path: path.to_owned(), line: error.line, why: error.why };
-    let mut collection = Collection::new(path);
-    collection.add_file(tree::read(text).map_err(form)?)?;
-    collection.add_environment(environment);
-    let (settings, mut notices) = collection.finish();
+    let (settings, mut notices) = collect(text, path, environment)?;
     let config = resolve::resolve(&settings, environment, &mut notices)?;
     Ok(Loaded { path: path.to_owned(), config, notices })
+}
+
+fn collect(text: &str, path: &Path, environment: &Environment) -> Result<(Settings, Vec<Notice>), OrdererYamlError> {
+    let form = |NotYaml { line, why }| OrdererYamlError::Form { path: path.to_owned(), line, why };
+    let mut collection = Collection::new(path);
+    collection.add_file(yaml::read(text).map_err(form)?)?;
+    collection.add_environment(environment);
+    Ok(collection.finish())
 }
 
 fn find(environment: &Environment, working_dir: &Path) -> Result<PathBuf, OrdererYamlError> {

@@ -164,3 +164,28 @@ fn a_file_that_is_not_there_is_named() {
     let error = Config::load(Path::new("/nowhere/node.toml")).unwrap_err().to_string();
     assert!(error.starts_with("cannot read configuration /nowhere/node.toml: "), "{error}");
 }
+
+#[test]
+fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("node.toml");
+    let text = format!("{}[tls]\ncertificate = 'node.toml'\nprivate_key = 'a.key'\n", MINIMAL.replace("/etc/msp", "."));
+    let wide: Vec<u8> = text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&path, wide).unwrap();
+    assert_eq!(Config::load(&path).unwrap(), Config::parse(&text, &path).unwrap());
+    let error = Config::load_and_check(&path).unwrap_err().to_string();
+    assert!(error.contains("node.toml: tls.key: cannot read ") && error.contains("a.key: No such file"), "{error}");
+}
+
+#[test]
+fn a_token_and_a_bound_on_connections_are_read() {
+    let with = |library: &str| {
+        let text =
+            format!("connections_max = 9\n{MINIMAL}[msp.pkcs11]\nlibrary = '{library}'\nlabel = 'a'\npin = '01'");
+        parse(&text).unwrap()
+    };
+    let token = with("p11.so").token.unwrap();
+    assert_eq!((token.library.to_str(), token.label.as_str(), token.pin.expose()), (Some("p11.so"), "a", "01"));
+    assert_eq!(with("lib/p11.so").token.unwrap().library, Path::new("/srv/node/lib/p11.so"));
+    assert_eq!((with("a").connections_max, parse(MINIMAL).unwrap().connections_max), (9, 8192));
+}

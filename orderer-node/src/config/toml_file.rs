@@ -11,15 +11,18 @@ use std::time::Duration;
 
 use blockcutter::Verification;
 use frontend_shim::process::config::sections::{WrittenMsp, WrittenNode, connections_max};
+use input_files::toml::TomlError;
+use input_files::unknown_key;
 use replica_host::journal::Durability;
 use serde::Deserialize;
 
 use self::http::WrittenHttp;
 use self::ordering::WrittenOrdering;
+use super::needed_files::needed_files;
 use super::{
     Authentication, CERTIFICATE_EXPIRY_WARNING, CertificateFiles, ClusterListen, Contradiction, GrpcLimits,
     ListenAddress, LocalMspFiles, MetricsProvider, NotAnAddress, Participation, Resolved, Sockets, Throttling,
-    TlsFiles, check_sockets, unknown_key,
+    TlsFiles, check_sockets,
 };
 
 /// Why a configuration cannot be used.
@@ -77,9 +80,22 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`]; the text names the file and, where there is one, the line.
     pub fn load(path: &Path) -> Result<Resolved, ConfigError> {
-        let text =
-            std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+        let text = input_files::read_text(path)
+            .map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })?;
         Self::parse(&text, path)
+    }
+
+    /// As [`Config::load`], for a node that is about to start.
+    ///
+    /// # Errors
+    /// Also a file that the node needs and cannot open, with the key that names it.
+    pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
+        let config = Self::load(path)?;
+        for file in needed_files(&config) {
+            input_files::check_readable(file.path)
+                .map_err(|error| Place { path }.wrong(file.toml_key, format!("cannot read {error}")))?;
+        }
+        Ok(config)
     }
 
     /// Resolves the text of a file that is, or would be, at `path`.
@@ -87,7 +103,7 @@ impl Config {
     /// # Errors
     /// As [`Config::load`], except for the reading.
     pub fn parse(text: &str, path: &Path) -> Result<Resolved, ConfigError> {
-        let written: Written = toml::from_str(text).map_err(|error| explain(&error, text, path))?;
+        let written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
         written.resolve(path)
     }
 }
@@ -156,6 +172,7 @@ enum WrittenVerification {
 #[serde(deny_unknown_fields)]
 struct WrittenTls {
     certificate: PathBuf,
+    #[serde(alias = "private_key")]
     key: PathBuf,
     #[serde(default)]
     client_auth_required: bool,
@@ -168,6 +185,7 @@ struct WrittenTls {
 struct WrittenCluster {
     listen_address: Option<String>,
     certificate: Option<PathBuf>,
+    #[serde(alias = "private_key")]
     key: Option<PathBuf>,
 }
 
@@ -319,13 +337,11 @@ impl Place<'_> {
     }
 }
 
-fn explain(error: &toml::de::Error, text: &str, path: &Path) -> ConfigError {
+fn explain(error: TomlError, path: &Path) -> ConfigError {
     let path = path.to_owned();
-    let offset = error.span().map_or(0, |span| span.start);
-    let line = 1 + text.bytes().take(offset).filter(|&byte| byte == b'\n').count();
-    match unknown_key::find(error.message()) {
-        Some((key, nearest)) => ConfigError::UnknownKey { path, line, key, nearest },
-        None => ConfigError::Form { path, line, why: error.message().to_owned() },
+    match error {
+        TomlError::UnknownKey { line, key, nearest } => ConfigError::UnknownKey { path, line, key, nearest },
+        TomlError::Form { line, why } => ConfigError::Form { path, line, why },
     }
 }
 

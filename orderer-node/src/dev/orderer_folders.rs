@@ -167,6 +167,8 @@ pub(super) fn first_certificate(folder: &Path) -> anyhow::Result<Certificate> {
 }
 
 fn read_certificate(path: &Path) -> anyhow::Result<Certificate> {
-    let pem = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    Certificate::from_pem(&pem).with_context(|| path.display().to_string())
+    let name = || path.display().to_string();
+    let bytes = input_files::read(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+    let pem = input_files::credentials::certificates_for_fabric(&bytes).with_context(name)?;
+    Certificate::from_pem(&pem).with_context(name)
 }

@@ -22,6 +22,16 @@ pub enum SettingsError {
         /// The underlying error.
         source: io::Error,
     },
+    /// A key names a file that cannot be opened.
+    #[error("{}: {key}: cannot read {source}", path.display())]
+    Named {
+        /// The configuration file.
+        path: PathBuf,
+        /// The key, with its section.
+        key: &'static str,
+        /// The file that it names, with the system's error.
+        source: input_files::FileError,
+    },
     /// Not the TOML that is documented.
     #[error("{}: {source}", path.display())]
     Syntax {

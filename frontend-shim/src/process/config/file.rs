@@ -49,6 +49,7 @@ pub(super) struct Written {
 #[serde(deny_unknown_fields)]
 struct WrittenIdentity {
     certificate: PathBuf,
+    #[serde(alias = "key")]
     private_key: PathBuf,
 }
 
@@ -72,6 +73,7 @@ struct WrittenListener {
 #[serde(deny_unknown_fields)]
 struct WrittenTls {
     certificate: PathBuf,
+    #[serde(alias = "key")]
     private_key: PathBuf,
     #[serde(default)]
     client_certificates: ClientCertificates,
@@ -94,8 +96,30 @@ struct WrittenChannel {
 }
 
 impl Written {
+    /// The files that will be read, with their keys.
+    fn needed_files(&self) -> Vec<(&'static str, &PathBuf)> {
+        let WrittenIdentity { certificate, private_key } = &self.identity;
+        let mut files = vec![("identity.certificate", certificate), ("identity.private_key", private_key)];
+        files.extend(self.msp.iter().map(|msp| ("msp.dir", &msp.dir)));
+        for tls in self.listen.iter().filter_map(|listener| listener.tls.as_ref()) {
+            files.extend([("listen.tls.certificate", &tls.certificate), ("listen.tls.private_key", &tls.private_key)]);
+            if matches!(tls.client_certificates, ClientCertificates::Required) {
+                files.extend(tls.client_authorities.iter().map(|file| ("listen.tls.client_authorities", file)));
+            }
+        }
+        files.extend(self.channel.iter().map(|channel| ("channel.genesis", &channel.genesis)));
+        files
+    }
+
     pub(super) fn resolve(self, path: &Path) -> Result<Settings, SettingsError> {
         let base = path.parent().unwrap_or(Path::new(""));
+        for (key, file) in self.needed_files() {
+            input_files::check_readable(&base.join(file)).map_err(|source| SettingsError::Named {
+                path: path.into(),
+                key,
+                source,
+            })?;
+        }
         let flawed = |source: SettingsFlaw| SettingsError::Ordering { path: path.into(), key: source.key(), source };
         let ordering = GroupSettings::try_from(self.ordering).map_err(flawed)?;
         let listeners: Vec<_> =

@@ -1,5 +1,6 @@
 //! The sections that `node.toml` and `frontend.toml` have in common.
 
+use std::net::{Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -68,7 +69,22 @@ pub struct WrittenNode {
     /// The `host:port` in the channels' configurations.
     pub name: String,
     /// The address to dial instead.
+    #[serde(deserialize_with = "address")]
     pub address: String,
+}
+
+/// Only what cannot work is refused: on this machine even `0.0.0.0` can be dialled.
+fn address<'de, D: Deserializer<'de>>(written: D) -> Result<String, D::Error> {
+    let text = String::deserialize(written)?;
+    match input_files::address::host_and_port(&text) {
+        Err(why) if !has_ip_address(&text) => Err(D::Error::custom(format!("{text:?} {why}"))),
+        _ => Ok(text),
+    }
+}
+
+fn has_ip_address(text: &str) -> bool {
+    text.parse::<SocketAddr>().is_ok()
+        || text.rsplit_once(':').is_some_and(|(host, _)| host.parse::<Ipv6Addr>().is_ok())
 }
 
 /// The bound on client connections: the one that was written, or the default.

@@ -95,7 +95,9 @@ fn times_are_taken_as_strictly_as_is_written() {
 #[test]
 fn mistakes_are_named() {
     let unknown = error("status_socket", "status_sock");
-    assert!(unknown.contains("status_sock") && unknown.contains("`status_socket`"), "{unknown}");
+    assert!(unknown.contains("unknown key `status_sock`; did you mean `status_socket`?"), "{unknown}");
+    assert!(error("tls/client.key", "none").contains("frontend.toml: identity.private_key: cannot read "));
+    assert!(error("\"127.0.0.1:7050", "\"grpcs://a:7050").contains("is a URL"));
     assert!(error("data_dir = \"data\"", "").contains("data_dir"));
     assert!(error("dir = \"msp\"", "dir = \"tls\"").contains("signcerts"));
     assert!(error("unix = \"frontend.sock\"", "").contains("listener 2"));
@@ -115,4 +117,23 @@ fn a_node_that_no_first_block_names_may_be_named_later() {
     std::fs::write(dir.path().join("frontend.toml"), EXAMPLE).unwrap();
     let settings = Settings::load(&dir.path().join("frontend.toml")).unwrap();
     assert_eq!(settings.addresses["orderer1.example.com:7050"], "127.0.0.1:7050");
+}
+
+#[test]
+fn a_file_from_windows_is_read() {
+    let dir = folder();
+    let text = format!("\u{feff}{}", EXAMPLE.replace("= 8192", "= 2e4").replace('\n', "\r\n"));
+    let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(dir.path().join("frontend.toml"), wide).unwrap();
+    assert_eq!(Settings::load(&dir.path().join("frontend.toml")).unwrap().connections_max, 20_000);
+}
+
+#[test]
+fn no_error_shows_the_pin() {
+    for pin in ["pin = 987654", "pin = 0987654", "pin = x987654", "pin = '987654", "pin: 987654", "pni = '987654'"] {
+        let section = format!("id = 'OrdererMSP'\n[msp.pkcs11]\nlibrary = 'p11.so'\nlabel = 'a'\n{pin}");
+        let error = load("id = \"OrdererMSP\"", &section).unwrap_err();
+        assert!(matches!(error, SettingsError::Syntax { .. }), "{error}");
+        assert!(!format!("{error} {error:?}").contains("987654"), "{error:?}");
+    }
 }

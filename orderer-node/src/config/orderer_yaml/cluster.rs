@@ -73,7 +73,7 @@ fn own_listener(
     let [host_key, port_key, certificate_key, private_key] = LISTENER_KEYS;
     // Port 0 is Fabric's way to say that there is none.
     let port = settings.port(port_key)?.filter(|&port| port != 0);
-    let host = settings.text(host_key)?;
+    let host = settings.word(host_key)?;
     let certificate = settings.file(certificate_key)?;
     let key = settings.file(private_key)?;
     let (host, port, certificate, key) = match (host, port, certificate, key) {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use input_files::unknown_key;
+use input_files::yaml::{Content, Entry, Node};
+
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
 use super::keys::{self, Place, Reason};
 use super::notice::Notice;
 use super::settings::{Setting, Settings, Written};
-use super::tree::{Content, Entry, Node};
-use crate::config::unknown_key;
 
 /// Settings on the way.
 #[derive(Debug)]
@@ -123,7 +124,8 @@ impl Collection {
             "{}:{}: unknown key `{}`, which is ignored{}",
             self.settings.path.display(),
             entry.line,
-            keys::join(section, &entry.key),
+            // Without a space after its colon a value, which may be a PIN, is part of the key.
+            keys::join(section, entry.key.split_inclusive([':', '=']).next().unwrap_or_default()),
             unknown_key::hint(nearest.copied())
         );
         self.unknown.push(Notice::warning(text));

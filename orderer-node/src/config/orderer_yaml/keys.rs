@@ -108,6 +108,11 @@ pub(super) fn is_read(key: &str) -> bool {
 /// What the name of a variable for this node begins with.
 pub(super) const PREFIX: &str = "ORDERER_";
 
+pub(super) const WAL_DIR: &str = "Consensus.WALDir";
+/// The name in Fabric's sample file.
+pub(super) const KEY_STORE: &str = "General.BCCSP.SW.FileKeyStore.KeyStore";
+/// The name that Fabric's orderer reads.
+pub(super) const KEY_STORE_PATH: &str = "General.BCCSP.SW.FileKeyStore.KeyStorePath";
 /// The one key whose value is a list of sections.
 pub(super) const KEY_IDS: &str = "General.BCCSP.PKCS11.KeyIDs";
 
@@ -161,7 +166,9 @@ const KEYS: &[(&str, Use)] = &[
     ("General.BCCSP.Default", Read),
     ("General.BCCSP.SW.Hash", Read),
     ("General.BCCSP.SW.Security", Read),
-    ("General.BCCSP.SW.FileKeyStore.KeyStore", Read),
+    ("General.BCCSP.SW.SecurityLevel", Ignored(Old)),
+    (KEY_STORE, Read),
+    (KEY_STORE_PATH, Read),
     ("General.BCCSP.PKCS11.Library", Read),
     ("General.BCCSP.PKCS11.Label", Read),
     ("General.BCCSP.PKCS11.Pin", Read),
@@ -169,6 +176,7 @@ const KEYS: &[(&str, Use)] = &[
     ("General.BCCSP.PKCS11.Security", Read),
     ("General.BCCSP.PKCS11.AltID", Read),
     (KEY_IDS, Read),
+    ("General.BCCSP.PKCS11.SecurityLevel", Ignored(Old)),
     ("General.BCCSP.PKCS11.SoftwareVerify", Ignored(Hardware)),
     ("General.BCCSP.PKCS11.Immutable", Ignored(Hardware)),
     ("General.BCCSP.PKCS11.FileKeyStore", Ignored(Hardware)),
@@ -220,7 +228,7 @@ const KEYS: &[(&str, Use)] = &[
     ("Admin.TLS.TLSHandshakeTimeShift", Read),
     ("ChannelParticipation.Enabled", Read),
     ("ChannelParticipation.MaxRequestBodySize", Read),
-    ("Consensus.WALDir", Read),
+    (WAL_DIR, Read),
     ("Consensus.SnapDir", Ignored(Raft)),
     ("Consensus.EvictionSuspicion", Ignored(Raft)),
     ("Consensus.TickIntervalOverride", Ignored(Raft)),
@@ -285,6 +293,6 @@ mod tests {
     fn the_names_in_a_section_are_those_right_below_it() {
         assert!(names_in("").is_superset(&BTreeSet::from(["General", "Admin", "BFT"])));
         assert_eq!(names_in("BFT.Sockets"), BTreeSet::from(["Broadcast", "Status"]));
-        assert_eq!(names_in("General.BCCSP.SW"), BTreeSet::from(["Hash", "Security", "FileKeyStore"]));
+        assert_eq!(names_in("General.BCCSP.SW"), BTreeSet::from(["Hash", "Security", "SecurityLevel", "FileKeyStore"]));
     }
 }

@@ -1,10 +1,12 @@
 //! From settings to what they mean.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
 use frontend_shim::process::config::sections::connections_max;
+use input_files::value;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
 use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
@@ -13,6 +15,8 @@ use super::bccsp;
 use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
+use super::journals::SAMPLE_WAL;
+use super::keys::{KEY_STORE, KEY_STORE_PATH, WAL_DIR};
 use super::notice::Notice;
 use super::settings::Settings;
 use crate::config::{
@@ -30,7 +34,8 @@ pub(super) fn resolve(
     notices: &mut Vec<Notice>,
 ) -> Resolving<Resolved> {
     refuse_system_channel(settings)?;
-    let host = settings.text("General.ListenAddress")?.unwrap_or(DEFAULT_HOST);
+    notices.extend(LITERAL_KEYS.into_iter().filter_map(|key| stray_characters(settings, key)));
+    let host = settings.word("General.ListenAddress")?.unwrap_or(DEFAULT_HOST);
     let port = settings.port("General.ListenPort")?.unwrap_or(DEFAULT_PORT);
     let listen_address = settings.host_and_port("General.ListenAddress", host, port)?;
     let general_tls = tls(settings, "General")?;
@@ -71,7 +76,7 @@ pub(super) fn resolve(
         participation: participation(settings, notices)?,
         authentication: authentication(settings)?,
         grpc: grpc(settings)?,
-        connections_max: connections_max(settings.number("BFT.ConnectionsMax")?),
+        connections_max: connections_max(settings.number("BFT.ConnectionsMax")?.and_then(NonZeroU32::new)),
         throttling: throttling(settings)?,
         certificate_expiry_warning: settings
             .duration("General.Cluster.CertExpirationWarningThreshold", CERTIFICATE_EXPIRY_WARNING)?,
@@ -84,7 +89,7 @@ pub(super) fn resolve(
 fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
     let key = ["General.BootstrapMethod", "General.GenesisMethod"].into_iter().find(|key| settings.is_set(key));
     let Some(key) = key else { return Ok(()) };
-    match settings.text(key)? {
+    match settings.word(key)? {
         Some(method) if !method.eq_ignore_ascii_case("none") => Err(settings.wrong(
             key,
             format!(
@@ -96,9 +101,16 @@ fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
     }
 }
 
+/// A name is taken as it is, as in Fabric, also with the quotes or the line end that a tool has passed on.
+fn stray_characters(settings: &Settings, key: &str) -> Option<Notice> {
+    settings.text(key).ok()?.filter(|text| value::unquoted(text) != *text)?;
+    let origin = settings.origin(key);
+    Some(Notice::warning(format!("{origin}: {key} has quotes or white space around it, which count as part of it")))
+}
+
 fn msp(settings: &Settings) -> Resolving<LocalMspFiles> {
     let dir = settings.file("General.LocalMSPDir")?.unwrap_or_else(|| settings.beside("msp"));
-    let keystore = settings.file("General.BCCSP.SW.FileKeyStore.KeyStore")?.unwrap_or_else(|| dir.join("keystore"));
+    let keystore = settings.file(KEY_STORE_PATH)?.or(settings.file(KEY_STORE)?).unwrap_or_else(|| dir.join("keystore"));
     let id = settings.text("General.LocalMSPID")?.unwrap_or("SampleOrg").to_owned();
     Ok(LocalMspFiles { dir, keystore, id })
 }
@@ -106,7 +118,7 @@ fn msp(settings: &Settings) -> Resolving<LocalMspFiles> {
 /// Where journals live: where Fabric's write-ahead log does. The value of Fabric's sample file says nothing when the
 /// ledger was moved elsewhere by a deployer who knows of one volume only.
 fn journal_dir(settings: &Settings, data_dir: &Path, notices: &mut Vec<Notice>) -> Resolving<Option<PathBuf>> {
-    let key = "Consensus.WALDir";
+    let key = WAL_DIR;
     let Some(dir) = settings.file(key)? else { return Ok(None) };
     let is_left_from_the_sample = dir == Path::new(SAMPLE_WAL)
         && matches!(settings.origin(key), Origin::Line(..))
@@ -189,7 +201,7 @@ fn admin(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Option<Htt
 }
 
 fn metrics(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<MetricsProvider> {
-    match settings.text("Metrics.Provider")?.map(str::to_ascii_lowercase).as_deref() {
+    match settings.word("Metrics.Provider")?.map(str::to_ascii_lowercase).as_deref() {
         None | Some("disabled") => Ok(MetricsProvider::Disabled),
         Some("prometheus") => Ok(MetricsProvider::Prometheus),
         Some("statsd") => Ok(MetricsProvider::Statsd(statsd(settings)?)),
@@ -219,14 +231,18 @@ fn statsd(settings: &Settings) -> Resolving<Statsd> {
 
 fn participation(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Participation> {
     let default = Participation::default();
-    let enabled = settings.flag("ChannelParticipation.Enabled", default.enabled)?;
-    if !enabled {
+    // Fabric v2.5 has false in its sample file. Without a system channel nothing else can join one, so v3 overrides it.
+    if !settings.flag("ChannelParticipation.Enabled", true)? {
         notices.push(Notice::warning(
-            "ChannelParticipation.Enabled is false: channels cannot be joined, every call of osnadmin is answered with 503",
+            "ChannelParticipation.Enabled is false, and is taken as true, as in Fabric v3; to close the API, leave \
+             Admin.ListenAddress empty",
         ));
     }
     let key = "ChannelParticipation.MaxRequestBodySize";
-    Ok(Participation { enabled, max_request_body_size: settings.bytes(key, default.max_request_body_size, u32::MAX)? })
+    Ok(Participation {
+        max_request_body_size: settings.bytes(key, default.max_request_body_size, u32::MAX)?,
+        ..default
+    })
 }
 
 fn authentication(settings: &Settings) -> Resolving<Authentication> {
@@ -259,9 +275,18 @@ fn throttling(settings: &Settings) -> Resolving<Throttling> {
     })
 }
 
+/// The keys whose text is taken as it is, and for which no missing file would show a mistake.
+const LITERAL_KEYS: [&str; 7] = [
+    "General.LocalMSPID",
+    "General.BCCSP.PKCS11.Library",
+    "General.BCCSP.PKCS11.Label",
+    "General.BCCSP.PKCS11.Pin",
+    "FileLedger.Location",
+    "Metrics.Statsd.Prefix",
+    WAL_DIR,
+];
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 7050;
 const DEFAULT_LEDGER: &str = "/var/hyperledger/production/orderer";
-const SAMPLE_WAL: &str = "/var/hyperledger/production/orderer/etcdraft/wal";
 /// The sizes of messages are signed 32-bit numbers in Fabric.
 const MESSAGE_BYTES_MAX: u32 = i32::MAX as u32;

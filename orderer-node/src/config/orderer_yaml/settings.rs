@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use input_files::value;
+
 use super::error::{OrdererYamlError, Origin};
-use super::{keys, value};
+use super::keys;
 use crate::config::{Contradiction, ListenAddress, NotAnAddress};
 
 /// A value and where it was written.
@@ -62,10 +64,15 @@ impl Settings {
         }
     }
 
-    /// Reads a text with a parser whose error says what was expected.
+    /// A text in which quotes and white space can mean nothing, without them.
+    pub(super) fn word(&self, key: &str) -> Reading<Option<&str>> {
+        Ok(self.text(key)?.map(value::unquoted).filter(|word| !word.is_empty()))
+    }
+
+    /// Reads a word with a parser whose error says what was expected.
     fn parsed<T, E: ToString>(&self, key: &str, parse: impl Fn(&str) -> Result<T, E>) -> Reading<Option<T>> {
         let explain = |text: &str, why: E| self.wrong(key, format!("= {text:?} {}", why.to_string()));
-        self.text(key)?.map(|text| parse(text).map_err(|why| explain(text, why))).transpose()
+        self.word(key)?.map(|text| parse(text).map_err(|why| explain(text, why))).transpose()
     }
 
     /// Is it set to true? What is not set is false.
@@ -92,12 +99,15 @@ impl Settings {
         }
     }
 
-    pub(super) fn number<N: std::str::FromStr>(&self, key: &str) -> Reading<Option<N>> {
-        self.parsed(key, |text| text.parse::<N>().map_err(|_| "is not a number in range"))
+    pub(super) fn number<N: TryFrom<u64>>(&self, key: &str) -> Reading<Option<N>> {
+        self.parsed(key, value::number)
     }
 
     pub(super) fn port(&self, key: &str) -> Reading<Option<u16>> {
-        self.parsed(key, |text| text.parse::<u16>().map_err(|_| "is not a port, a number from 0 to 65535"))
+        self.parsed(key, |text| match value::number::<u16>(text) {
+            Err(value::NOT_A_NUMBER) => Err("is not a port, a number from 0 to 65535"),
+            other => other,
+        })
     }
 
     /// A host and a port in one value.
@@ -123,8 +133,11 @@ impl Settings {
 
     /// Numbers, as consenters have them.
     pub(super) fn numbers(&self, key: &str) -> Reading<Vec<u32>> {
-        let wrong = |item: &String| self.wrong(key, format!("= {item:?} is not the number of a consenter"));
-        self.items(key).iter().map(|item| item.trim().parse().map_err(|_| wrong(item))).collect()
+        let wrong = |item: &str| self.wrong(key, format!("= {item:?} is not the number of a consenter"));
+        let items = self.items(key);
+        let items =
+            items.iter().flat_map(|item| value::unquoted(item).split([',', ' '])).filter(|item| !item.is_empty());
+        items.map(|item| value::number(item).map_err(|_| wrong(item))).collect()
     }
 
     /// The entries of a list of sections; `None` if something else was written.
@@ -136,7 +149,7 @@ impl Settings {
         }
     }
 
-    fn items(&self, key: &str) -> Vec<String> {
+    pub(super) fn items(&self, key: &str) -> Vec<String> {
         match self.setting(key).map(|setting| &setting.written) {
             None | Some(Written::Records(_)) => Vec::new(),
             Some(Written::Text(text)) => value::list(text),

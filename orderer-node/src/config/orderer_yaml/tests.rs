@@ -3,7 +3,9 @@
 
 mod deployers;
 mod manual;
+mod on_disk;
 mod refusals;
+mod saved_forms;
 
 use std::path::Path;
 use std::time::Duration;
@@ -58,17 +60,17 @@ fn the_documented_sample_shows_the_defaults() {
 #[test]
 fn every_key_that_is_read_stands_in_the_sample() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/orderer.yaml");
-    let sample = tree::read(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let sample = yaml::read(&std::fs::read_to_string(path).unwrap()).unwrap();
     let mut shown = Vec::new();
     collect_keys("", &sample, &mut shown);
     let mut missing: Vec<String> = keys::variables().filter(|variable| !shown.contains(variable)).collect();
-    // The old name of General.BootstrapMethod.
-    missing.retain(|variable| variable != "ORDERER_GENERAL_GENESISMETHOD");
+    // Other names of General.BootstrapMethod and of KeyStore.
+    missing.retain(|variable| !variable.ends_with("_GENESISMETHOD") && !variable.ends_with("_KEYSTOREPATH"));
     assert_eq!(missing, [] as [String; 0]);
 }
 
-fn collect_keys(section: &str, node: &tree::Node, shown: &mut Vec<String>) {
-    if let tree::Content::Section(entries) = &node.content {
+fn collect_keys(section: &str, node: &yaml::Node, shown: &mut Vec<String>) {
+    if let yaml::Content::Section(entries) = &node.content {
         for entry in entries {
             let path = keys::join(section, &entry.key);
             collect_keys(&path, &entry.value, shown);
@@ -258,7 +260,7 @@ fn what_weakens_the_node_is_warned_of() {
     assert!(notices(&text, &[])[0].starts_with("Admin.ListenAddress is not set: "));
     let variables = [("ORDERER_CHANNELPARTICIPATION_ENABLED", "false"), ("ORDERER_METRICS_PROVIDER", "promtheus")];
     let loaded = parse_with(MINIMAL, &variables).unwrap();
-    assert!(!loaded.config.participation.enabled);
+    assert!(loaded.config.participation.enabled, "as in Fabric v3");
     assert_eq!(loaded.config.metrics, MetricsProvider::Disabled);
     assert!(loaded.notices.iter().all(|notice| notice.weight == Weight::Warning));
     assert!(

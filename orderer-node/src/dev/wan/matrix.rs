@@ -9,8 +9,12 @@
 //!
 //! Empty lines and lines that begin with `#` are skipped. The two directions may differ, as when each was measured from
 //! its own end. The delay within a site is zero.
+//!
+//! A spreadsheet's export is read too: with tabs or semicolons, decimal commas, quotes, titles above the table, empty
+//! rows or columns around it, and anything in the corner.
 
-use std::fs;
+mod csv;
+
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -89,7 +93,8 @@ impl Matrix {
             return Ok(Self::table_5_7());
         }
         let no_file = || format!("cannot read {name}, and the only built-in matrix is {TABLE_5_7_NAME}");
-        fs::read_to_string(Path::new(name)).with_context(no_file)?.parse().with_context(|| name.to_owned())
+        let bytes = input_files::read(Path::new(name)).map_err(|error| error.cause).with_context(no_file)?;
+        input_files::text::decode(&bytes).with_context(|| name.to_owned())?.parse().with_context(|| name.to_owned())
     }
 
     /// The names of the sites.
@@ -145,66 +150,8 @@ impl FromStr for Matrix {
     type Err = MatrixError;
 
     fn from_str(text: &str) -> Result<Self, MatrixError> {
-        let lines = (1..).zip(text.lines().map(str::trim));
-        let mut lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));
-        let (line, header) = lines.next().ok_or(MatrixError::Empty)?;
-        let sites = read_header(header).map_err(|what| MatrixError::Line { line, what })?;
-        let mut written: Vec<Option<Vec<Option<RoundTrip>>>> = vec![None; sites.len()];
-        for (line, text) in lines {
-            let wrong = |what: String| MatrixError::Line { line, what };
-            let (name, cells) = text.split_once(',').unwrap_or((text, ""));
-            let row = sites.iter().position(|site| site == name.trim());
-            let row = row.ok_or_else(|| wrong(format!("{name:?} is no site of the first line")))?;
-            let cells = cells.split(',').map(read_cell).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
-            if cells.len() != sites.len() {
-                return Err(wrong(format!("{} round trips for {} sites", cells.len(), sites.len())));
-            }
-            if written[row].replace(cells).is_some() {
-                return Err(wrong(format!("{name} has a line already")));
-            }
-        }
-        let cell = |from: usize, to: usize| written[from].as_ref().and_then(|row| row[to]);
-        let find = |from: usize, to: usize| {
-            if from == to {
-                return Ok(RoundTrip::default());
-            }
-            let missing = || MatrixError::Missing { from: sites[from].clone(), to: sites[to].clone() };
-            cell(from, to).or_else(|| cell(to, from)).ok_or_else(missing)
-        };
-        let all = 0..sites.len();
-        let rows = all.clone().map(|from| all.clone().map(|to| find(from, to)).collect()).collect::<Result<_, _>>()?;
-        Ok(Self { sites, rows })
+        csv::read(text)
     }
-}
-
-fn read_header(text: &str) -> Result<Vec<String>, String> {
-    let mut names = text.split(',').map(str::trim);
-    if names.next() != Some("site") {
-        return Err("the first line names the sites, as site,Oregon,Ireland".to_owned());
-    }
-    let names: Vec<String> = names.map(str::to_owned).collect();
-    if names.is_empty() || names.len() > SITES_MAX {
-        return Err(format!("{} sites, of 1 to {SITES_MAX}", names.len()));
-    }
-    for (at, name) in names.iter().enumerate() {
-        if name.is_empty() || names[..at].iter().any(|other| other.eq_ignore_ascii_case(name)) {
-            return Err(format!("site {name:?} is empty or there twice"));
-        }
-    }
-    Ok(names)
-}
-
-fn read_cell(cell: &str) -> Result<Option<RoundTrip>, String> {
-    let cell = cell.trim();
-    if cell.is_empty() {
-        return Ok(None);
-    }
-    let millis = |text: &str| {
-        let ms = text.trim().parse::<f64>().ok().filter(|ms| (0.0..=ROUND_TRIP_MS_MAX).contains(ms));
-        ms.ok_or_else(|| format!("{cell:?} is not a time in ms from 0 to {ROUND_TRIP_MS_MAX}, as 171 or 171/11"))
-    };
-    let (mean, deviation) = cell.split_once('/').or_else(|| cell.split_once("+-")).unwrap_or((cell, "0"));
-    Ok(Some(RoundTrip { mean_ms: millis(mean)?, deviation_ms: millis(deviation)? }))
 }
 
 const TABLE_5_7_NAME: &str = "table-5.7";
@@ -217,10 +164,6 @@ const TABLE_5_7: [[(f64, f64); 5]; 5] = [
     [(336.0, 26.0), (359.0, 4.0), (205.0, 10.0), (0.0, 0.0), (255.0, 12.0)],
     [(88.0, 10.0), (123.0, 4.0), (71.0, 13.0), (256.0, 5.0), (0.0, 0.0)],
 ];
-/// More would be more links than one process can hold.
-const SITES_MAX: usize = 128;
-/// Longer than any round trip on Earth.
-const ROUND_TRIP_MS_MAX: f64 = 10_000.0;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -276,7 +219,7 @@ mod tests {
         assert!(error.starts_with("cannot read no such file, and the only built-in matrix is table-5.7"), "{error}");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("m.csv");
-        fs::write(&file, "site,a\na,b\n").unwrap();
+        std::fs::write(&file, "site,a\na,b\n").unwrap();
         let error = format!("{:#}", Matrix::find(file.to_str().unwrap()).unwrap_err());
         assert!(
             error.ends_with("m.csv: line 2: \"b\" is not a time in ms from 0 to 10000, as 171 or 171/11"),

@@ -11,11 +11,11 @@ fn impossible_values_are_refused_with_their_line_or_variable() {
     for (variable, value, expected) in [
         ("GENERAL_LISTENPORT", "70500", "General.ListenPort = \"70500\" is not a port, a number from 0 to 65535"),
         ("GENERAL_LISTENADDRESS", "a b", "General.ListenAddress = \"a b\" is neither an IP address nor a name"),
-        ("GENERAL_TLS_ENABLED", "yes", "General.TLS.Enabled = \"yes\" is neither true nor false"),
+        ("GENERAL_TLS_ENABLED", "sure", "General.TLS.Enabled = \"sure\" is neither true nor false"),
         (
             "GENERAL_KEEPALIVE_SERVERTIMEOUT",
             "20",
-            "General.Keepalive.ServerTimeout = \"20\" is not a duration, as in 500ms, 20s or 1h2m",
+            "General.Keepalive.ServerTimeout = \"20\" has no unit, as 500ms, 20s or 1h2m have",
         ),
         (
             "GENERAL_MAXRECVMSGSIZE",

@@ -9,45 +9,59 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
 /// A value and its line, from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Node {
+pub struct Node {
+    /// The line on which it begins.
     pub line: usize,
+    /// The value.
     pub content: Content,
 }
 
 /// What a value is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Content {
+pub enum Content {
+    /// No value, `~` or `null`.
     Nothing,
+    /// Any other scalar.
     Text(String),
+    /// A sequence.
     List(Vec<Node>),
+    /// A mapping, in the order of the file.
     Section(Vec<Entry>),
 }
 
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub struct Entry {
+    /// The key as it was written.
     pub key: String,
     /// The line of the key, from 1.
     pub line: usize,
+    /// Its value.
     pub value: Node,
 }
 
 /// Text that is not such a tree.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct NotYaml {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {why}")]
+pub struct NotYaml {
+    /// The line, from 1.
     pub line: usize,
+    /// What is wrong there.
     pub why: String,
 }
 
 /// Reads the first document of a text.
-pub(super) fn read(text: &str) -> Result<Node, NotYaml> {
+///
+/// # Errors
+/// The text is not YAML, has a key twice, or exceeds a bound.
+pub fn read(text: &str) -> Result<Node, NotYaml> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(NotYaml { line: 1, why: format!("is larger than {TEXT_BYTES_MAX} bytes") });
     }
     let mut parser = Parser::new_from_str(text);
     let mut builder = Builder::default();
     while let Some(event) = parser.next_event() {
-        let (event, span) = event.map_err(|error| explain(&error))?;
+        let (event, span) = event.map_err(|error| explain(&error, text))?;
         if let Some(root) = builder.take(event, span.start.line())? {
             return Ok(root);
         }
@@ -55,8 +69,22 @@ pub(super) fn read(text: &str) -> Result<Node, NotYaml> {
     Ok(Node { line: 1, content: Content::Nothing })
 }
 
-fn explain(error: &ScanError) -> NotYaml {
-    NotYaml { line: error.marker().line(), why: error.info().to_owned() }
+/// Names a cause that cannot be seen in an editor. The parser often stops a line after it.
+fn explain(error: &ScanError, text: &str) -> NotYaml {
+    let line = error.marker().line();
+    let mut near = (1..).zip(text.lines()).skip(line.saturating_sub(2)).take(3);
+    let cause = near.find_map(|(line, text)| Some(NotYaml { line, why: odd_indentation(text)?.to_owned() }));
+    cause.unwrap_or_else(|| NotYaml { line, why: error.info().to_owned() })
+}
+
+fn odd_indentation(line: &str) -> Option<&'static str> {
+    let content = line.trim_start();
+    match line.trim_start_matches(' ').chars().next()? {
+        _ if content.is_empty() || content.starts_with('#') => None,
+        '\t' => Some("is indented with a tab; YAML needs spaces"),
+        first if first.is_whitespace() => Some(ODD_SPACE),
+        _ => None,
+    }
 }
 
 /// A list or section of which not everything has been read.
@@ -137,6 +165,10 @@ impl Builder {
 
 fn key_of(node: Node) -> Result<(String, usize), NotYaml> {
     match node.content {
+        // Such a key would be an unknown one of the wrong section, and its setting would be lost.
+        Content::Text(text) if text.contains(|it: char| it.is_whitespace() && !it.is_ascii()) => {
+            Err(NotYaml { line: node.line, why: ODD_SPACE.to_owned() })
+        }
         Content::Text(text) => Ok((text, node.line)),
         _ => Err(NotYaml { line: node.line, why: "a key must be a word".to_owned() }),
     }
@@ -187,6 +219,7 @@ fn size(node: &Node) -> usize {
 }
 
 const NOTHING: [&str; 5] = ["", "~", "null", "Null", "NULL"];
+const ODD_SPACE: &str = "has a no-break space, as text from a web page often does; YAML needs plain spaces";
 const MERGE: &str = "<<";
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 32;
@@ -238,6 +271,8 @@ mod tests {
             ("a: &x\n  b: *x\n", 2, "an alias of a value that has not ended"),
             ("a: [1\nb: 2\n", 2, ""),
             ("a: *x\n", 1, ""),
+            ("a:\n  b: 1\n\tc: 2\n", 3, "indented with a tab"),
+            ("a:\n\u{a0}\u{a0}b: 1\n", 2, "no-break space"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.why.contains(why), "{text:?}: {error:?}");

@@ -1,7 +1,7 @@
 //! Suggests the nearest known key for one that the deserialiser rejects.
 
 /// The unknown key and the nearest known one, if this message complains about an unknown key.
-pub(super) fn find(message: &str) -> Option<(String, Option<String>)> {
+pub(crate) fn find(message: &str) -> Option<(String, Option<String>)> {
     let complaint = message.strip_prefix("unknown field ")?;
     // The rest reads: `key`, expected one of `a`, `b`.
     let mut quoted = complaint.split('`').skip(1).step_by(2);
@@ -11,7 +11,7 @@ pub(super) fn find(message: &str) -> Option<(String, Option<String>)> {
 }
 
 /// The known word that an unknown one most resembles, if it resembles one: at most every other character differs.
-pub(crate) fn nearest<'a>(unknown: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(unknown: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|known| (distance(unknown, known), known))
         .filter(|&(edits, known)| edits * 2 <= known.len())
@@ -20,12 +20,12 @@ pub(crate) fn nearest<'a>(unknown: &str, known: impl Iterator<Item = &'a str>) -
 }
 
 /// The end of an error text that names the nearest key.
-pub(crate) fn hint(nearest: Option<&str>) -> String {
+pub fn hint(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |known| format!("; did you mean `{known}`?"))
 }
 
 /// Characters to insert, remove or replace to turn one word into the other (Levenshtein).
-pub(crate) fn distance(left: &str, right: &str) -> usize {
+pub fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (index, from) in left.chars().enumerate() {

@@ -1,0 +1,96 @@
+//! Settings whose meaning depends on the files that exist.
+
+use std::path::PathBuf;
+
+use super::*;
+
+/// A working directory, with the configuration in `config/`.
+struct Machine(tempfile::TempDir);
+
+impl Machine {
+    fn with(files: &[&str]) -> Self {
+        let machine = Self(tempfile::tempdir().unwrap());
+        ["config/msp/file", "config/tls/server.crt", "config/tls/server.key"].iter().for_each(|file| machine.add(file));
+        files.iter().for_each(|file| machine.add(file));
+        let admin = "  TLS: {Enabled: true, Certificate: a.crt, PrivateKey: a.key, ClientAuthRequired: true}\n";
+        let text = format!("{MINIMAL}{admin}FileLedger: {{Location: ../data}}\n");
+        std::fs::write(machine.path("config/orderer.yaml"), text).unwrap();
+        machine
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn add(&self, file: &str) {
+        std::fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
+        std::fs::write(self.path(file), "").unwrap();
+    }
+
+    fn load(&self, variables: &[(&str, &str)]) -> Result<Loaded, OrdererYamlError> {
+        load_and_check(&environment(&[&[("FABRIC_CFG_PATH", "config")], variables].concat()), self.0.path())
+    }
+
+    /// Where the journals go if `Consensus.WALDir` is `wal`, and what is said about it.
+    fn journals(&self) -> (Option<PathBuf>, String) {
+        let loaded = self.load(&[("ORDERER_CONSENSUS_WALDIR", "wal")]).unwrap();
+        (loaded.config.journal_dir, loaded.notices.into_iter().map(|notice| notice.text).collect())
+    }
+}
+
+#[test]
+fn files_are_found_in_the_working_directory_where_fabric_looks_there() {
+    let machine = Machine::with(&["a.crt", "config/a.key", "b.crt", "config/b.crt", "c.crt"]);
+    let loaded = machine.load(&[("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "b.crt, c.crt")]).unwrap();
+    let tls = loaded.config.admin.unwrap().tls.unwrap();
+    assert_eq!(tls.server, CertificateFiles { certificate: machine.path("a.crt"), key: machine.path("config/a.key") });
+    assert_eq!(tls.client_root_cas, [machine.path("config/b.crt"), machine.path("c.crt")]);
+    let [both] = &loaded.notices[..] else { panic!("{:?}", loaded.notices) };
+    assert!(both.text.contains("config/b.crt is used, where Fabric uses"), "{both:?}");
+    assert!(machine.load(&[("ORDERER_GENERAL_TLS_CERTIFICATE", "c.crt")]).is_err(), "Fabric looks beside the file");
+}
+
+#[test]
+fn a_missing_file_is_named_with_its_key_and_its_line_or_variable() {
+    let machine = Machine::with(&["a.crt"]);
+    let error = machine.load(&[]).unwrap_err().to_string();
+    assert!(error.contains("orderer.yaml:8: Admin.TLS.PrivateKey names \""), "{error}");
+    assert!(error.contains("No such file") && error.ends_with("the working directory was tried too"), "{error}");
+    let error = machine.load(&[("ORDERER_GENERAL_TLS_PRIVATEKEY", "tls/server.key\r")]).unwrap_err().to_string();
+    assert!(error.starts_with("ORDERER_GENERAL_TLS_PRIVATEKEY: General.TLS.PrivateKey names "), "{error}");
+    assert!(error.contains(r"server.key\r"), "{error}");
+    machine.add("a.key");
+    machine.load(&[("ORDERER_GENERAL_TLS_CLIENTROOTCAS", "never-read.crt")]).unwrap();
+}
+
+#[test]
+fn a_keystore_that_fabric_ignores_need_not_exist() {
+    let machine = Machine::with(&["a.crt", "a.key", "keys/key"]);
+    let keystore = |name: &str, folder: &str| {
+        let variable = format!("ORDERER_GENERAL_BCCSP_SW_FILEKEYSTORE_{name}");
+        machine.load(&[(&variable, folder)]).unwrap().config.msp.keystore
+    };
+    assert_eq!(keystore("KEYSTORE", "nowhere"), machine.path("config/msp/keystore"));
+    assert_eq!(keystore("KEYSTORE", "keys"), machine.path("keys"));
+    assert_eq!(keystore("KEYSTOREPATH", "keys"), machine.path("keys"));
+}
+
+#[test]
+fn deleting_the_log_that_fabric_left_deletes_no_journal() {
+    let machine = Machine::with(&["a.crt", "a.key"]);
+    assert_eq!(machine.journals(), (Some(machine.path("config/wal")), String::new()), "Fabric was never here");
+    machine.add("wal/channel/0000000000000000-0000000000000000.wal");
+    let (place, said) = machine.journals();
+    assert!(place.is_none() && said.ends_with("apart from the write-ahead log of Fabric"), "{place:?} {said}");
+    machine.add(&format!("data/groups/{}/journal/journal-000001.log", "a".repeat(64)));
+    std::fs::remove_dir_all(machine.path("wal")).unwrap();
+    assert_eq!(machine.journals().0, None, "they are still found");
+}
+
+#[test]
+fn journals_that_lie_beside_the_log_of_fabric_are_still_found() {
+    let journal = format!("wal/{}/journal-000001.log", "a".repeat(64));
+    let machine = Machine::with(&["a.crt", "a.key", "wal/channel/0.wal", &journal, "config/wal/other"]);
+    let (place, said) = machine.journals();
+    assert!(place == Some(machine.path("wal")) && said.contains("never delete"), "{place:?} {said}");
+}
