@@ -58,6 +58,7 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(NotYaml { line: 1, why: format!("is larger than {TEXT_BYTES_MAX} bytes") });
     }
+    let text = &text.split_inclusive('\n').map(with_spaces_after_colons).collect::<String>();
     let mut parser = Parser::new_from_str(text);
     let mut builder = Builder::default();
     while let Some(event) = parser.next_event() {
@@ -67,6 +68,12 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
         }
     }
     Ok(Node { line: 1, content: Content::Nothing })
+}
+
+/// YAML and Fabric allow a tab after a key, but the parser does not. What may be quoted is left alone.
+fn with_spaces_after_colons(line: &str) -> String {
+    let (plain, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
+    plain.replace(":\t", ": ") + rest
 }
 
 /// Names a cause that cannot be seen in an editor. The parser often stops a line after it.
@@ -256,6 +263,11 @@ mod tests {
     fn aliases_and_merges_are_what_they_stand_for() {
         let text = "a: &x\n  k: 1\n  l: 2\nb: *x\nc:\n  <<: *x\n  l: 3\n";
         assert_eq!(short(&read(text).unwrap()), "{a@1={k@2=1 l@3=2} b@4={k@2=1 l@3=2} c@5={l@7=3 k@2=1}}");
+    }
+
+    #[test]
+    fn a_tab_may_follow_a_key() {
+        assert_eq!(short(&read("a:\tb\nc:\t'd:\te'\n").unwrap()), "{a@1=b c@2=d:\te}");
     }
 
     #[test]
