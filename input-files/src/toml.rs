@@ -20,7 +20,7 @@ pub enum TomlError {
         why: String,
     },
     /// A key that means nothing.
-    #[error("line {line}: unknown key `{key}`{}", unknown_key::hint(nearest.as_deref()))]
+    #[error("line {line}: unknown key `{key}`{}", advice(nearest.as_deref(), known))]
     UnknownKey {
         /// The line, from 1.
         line: usize,
@@ -28,7 +28,13 @@ pub enum TomlError {
         key: String,
         /// The known key that it most resembles, if it resembles one.
         nearest: Option<String>,
+        /// All keys of its section.
+        known: Vec<String>,
     },
+}
+
+fn advice(nearest: Option<&str>, known: &[String]) -> String {
+    if nearest.is_some() { unknown_key::hint(nearest) } else { format!("; known here: `{}`", known.join("`, `")) }
 }
 
 /// Reads settings that have no fractional numbers.
@@ -83,8 +89,9 @@ fn in_unit_of(key: &str, duration: &str) -> Option<u128> {
 fn explain(error: &toml::de::Error, text: &str) -> TomlError {
     let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
     let line = before.split('\n').count();
-    if let Some((key, nearest)) = unknown_key::find(error.message()) {
-        return TomlError::UnknownKey { line, key, nearest };
+    if let Some((key, known)) = unknown_key::find(error.message()) {
+        let nearest = unknown_key::nearest(&key, known.iter().map(String::as_str)).map(str::to_owned);
+        return TomlError::UnknownKey { line, key, nearest, known };
     }
     let written = text.lines().nth(line - 1).unwrap_or_default().split('#').next().unwrap_or_default();
     let key = before.rsplit('\n').next().and_then(|start| start.split_once('=')).map(|(key, _)| key.trim());

@@ -1,13 +1,12 @@
 //! Suggests the nearest known key for one that the deserialiser rejects.
 
-/// The unknown key and the nearest known one, if this message complains about an unknown key.
-pub(crate) fn find(message: &str) -> Option<(String, Option<String>)> {
+/// The unknown key and the known ones, if this message complains about an unknown key.
+pub(crate) fn find(message: &str) -> Option<(String, Vec<String>)> {
     let complaint = message.strip_prefix("unknown field ")?;
     // The rest reads: `key`, expected one of `a`, `b`.
     let mut quoted = complaint.split('`').skip(1).step_by(2);
     let key = quoted.next()?.to_owned();
-    let nearest = nearest(&key, quoted).map(str::to_owned);
-    Some((key, nearest))
+    Some((key, quoted.map(str::to_owned).collect()))
 }
 
 /// The known word that an unknown one most resembles, if it resembles one: at most every other character differs.
@@ -55,8 +54,10 @@ mod tests {
     #[test]
     fn only_complaints_about_unknown_keys_are_taken_apart() {
         assert_eq!(find("missing field `a`"), None);
-        assert_eq!(find("unknown field `lgo`, expected `log`"), Some(("lgo".into(), None)));
-        assert_eq!(find("unknown field `logs`, expected `tls` or `log`"), Some(("logs".into(), Some("log".into()))));
-        assert_eq!(find("unknown field `x`, there are no fields"), Some(("x".into(), None)));
+        assert_eq!(
+            find("unknown field `logs`, expected `tls` or `log`"),
+            Some(("logs".into(), vec!["tls".into(), "log".into()]))
+        );
+        assert_eq!(find("unknown field `x`, there are no fields"), Some(("x".into(), Vec::new())));
     }
 }

@@ -58,7 +58,11 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(NotYaml { line: 1, why: format!("is larger than {TEXT_BYTES_MAX} bytes") });
     }
-    let text = &text.split_inclusive('\n').map(with_spaces_after_colons).collect::<String>();
+    let text: String = text.split_inclusive('\n').map(with_spaces_after_colons).collect();
+    parse(&text).or_else(|error| with_brackets_indented(&text).and_then(|text| parse(&text).ok()).ok_or(error))
+}
+
+fn parse(text: &str) -> Result<Node, NotYaml> {
     let mut parser = Parser::new_from_str(text);
     let mut builder = Builder::default();
     while let Some(event) = parser.next_event() {
@@ -74,6 +78,29 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
 fn with_spaces_after_colons(line: &str) -> String {
     let (plain, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
     plain.replace(":\t", ": ") + rest
+}
+
+/// Fabric ignores indentation between brackets, so people put the closing one below its key. YAML wants it deeper.
+/// `None` if that cannot be the mistake, or the text would grow too much.
+fn with_brackets_indented(text: &str) -> Option<String> {
+    let (mut indented, mut depth, mut margin) = (String::new(), 0_usize, 0);
+    for line in text.split_inclusive('\n') {
+        match depth {
+            0 => margin = line.len(),
+            _ if indented.len() > 2 * TEXT_BYTES_MAX => return None,
+            _ => indented.push_str(&" ".repeat(margin)),
+        }
+        indented.push_str(line);
+        let unquoted = line.split(['"', '\'']).step_by(2).flat_map(str::chars);
+        for character in unquoted.take_while(|character| *character != '#') {
+            match character {
+                '[' | '{' => depth += 1,
+                ']' | '}' => depth = depth.checked_sub(1)?,
+                _ => {}
+            }
+        }
+    }
+    (depth == 0 && indented.len() > text.len()).then_some(indented)
 }
 
 /// Names a cause that cannot be seen in an editor. The parser often stops a line after it.
@@ -268,6 +295,12 @@ mod tests {
     #[test]
     fn a_tab_may_follow_a_key() {
         assert_eq!(short(&read("a:\tb\nc:\t'd:\te'\n").unwrap()), "{a@1=b c@2=d:\te}");
+    }
+
+    #[test]
+    fn indentation_does_not_matter_between_brackets() {
+        let text = "a:\n  b: [ # ]\n  x,\n    'y]'\n]\n  c: 1\n";
+        assert_eq!(short(&read(text).unwrap()), "{a@1={b@2=[x y]] c@6=1}}");
     }
 
     #[test]

@@ -126,8 +126,8 @@ impl LoadPlan {
                     give("--endpoint", address);
                 }
                 give("--tls-ca", &target.tls_ca.display());
-                give("--msp", &target.msp_dir.display());
-                give("--mspid", &target.msp_id);
+                give("--msp-dir", &target.msp_dir.display());
+                give("--msp-id", &target.msp_id);
                 for channel in &target.channels {
                     give("--channel", channel);
                 }

@@ -147,10 +147,10 @@ async fn load(site: &Site, file: &Path, time: Duration, more: &[&str]) -> anyhow
     line.extend([
         "--tls-ca".to_owned(),
         authority.display().to_string(),
-        "--msp".to_owned(),
+        "--msp-dir".to_owned(),
         msp.display().to_string(),
     ]);
-    line.extend(["--mspid", material::PEER_MSP_ID, "--channel", CHANNEL].map(str::to_owned));
+    line.extend(["--msp-id", material::PEER_MSP_ID, "--channel", CHANNEL].map(str::to_owned));
     line.extend(more.iter().map(|word| (*word).to_owned()));
     let report = loadgen::run(&LoadgenArgs::try_parse_from(line)?).await?;
     ensure!(report.failures.is_empty(), "the load generator: {}", report.failures.join("; "));

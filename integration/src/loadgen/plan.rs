@@ -92,7 +92,7 @@ pub(crate) struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArgsError {
     #[error(
-        "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp, --mspid and --channel"
+        "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp-dir, --msp-id and --channel"
     )]
     NoTarget,
     /// More frontends asked for than known.

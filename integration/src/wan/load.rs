@@ -27,10 +27,10 @@ impl LoadPlan {
         let pace = self.rate_per_s.map_or(("--outstanding", 1), |rate| ("--rate", rate));
         let options: [(&str, OsString); 10] = [
             ("--endpoint", (&client.address).into()),
-            ("--mspid", (&client.msp_id).into()),
+            ("--msp-id", (&client.msp_id).into()),
             ("--channel", (&client.channel).into()),
             ("--tls-ca", (&client.tls_ca).into()),
-            ("--msp", (&client.msp_dir).into()),
+            ("--msp-dir", (&client.msp_dir).into()),
             ("--size", self.payload_bytes.to_string().into()),
             ("--for", self.seconds.to_string().into()),
             ("--warmup", self.warmup_s.to_string().into()),

@@ -169,7 +169,7 @@ fn a_file_that_is_not_there_is_named() {
 fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node.toml");
-    let text = format!("{}[tls]\ncertificate = 'node.toml'\nprivate_key = 'a.key'\n", MINIMAL.replace("/etc/msp", "."));
+    let text = format!("{}[tls]\ncertificate = 'node.toml'\nkey = 'a.key'\n", MINIMAL.replace("/etc/msp", "."));
     let wide: Vec<u8> = text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&path, wide).unwrap();
     assert_eq!(Config::load(&path).unwrap(), Config::parse(&text, &path).unwrap());

@@ -172,7 +172,6 @@ enum WrittenVerification {
 #[serde(deny_unknown_fields)]
 struct WrittenTls {
     certificate: PathBuf,
-    #[serde(alias = "private_key")]
     key: PathBuf,
     #[serde(default)]
     client_auth_required: bool,
@@ -185,7 +184,6 @@ struct WrittenTls {
 struct WrittenCluster {
     listen_address: Option<String>,
     certificate: Option<PathBuf>,
-    #[serde(alias = "private_key")]
     key: Option<PathBuf>,
 }
 
@@ -340,7 +338,7 @@ impl Place<'_> {
 fn explain(error: TomlError, path: &Path) -> ConfigError {
     let path = path.to_owned();
     match error {
-        TomlError::UnknownKey { line, key, nearest } => ConfigError::UnknownKey { path, line, key, nearest },
+        TomlError::UnknownKey { line, key, nearest, .. } => ConfigError::UnknownKey { path, line, key, nearest },
         TomlError::Form { line, why } => ConfigError::Form { path, line, why },
     }
 }

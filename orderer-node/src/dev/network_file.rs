@@ -1,6 +1,5 @@
 //! `network.json`, which describes a running network to other programs.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -150,8 +149,8 @@ impl NetworkFile {
     /// # Errors
     /// It cannot be read or does not parse.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        serde_json::from_slice(&text).with_context(|| format!("{} does not describe a network", path.display()))
+        let text = input_files::read_text(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+        serde_json::from_str(&text).with_context(|| format!("{} does not describe a network", path.display()))
     }
 
     /// The nodes, then the standalone frontends.

@@ -49,7 +49,6 @@ pub(super) struct Written {
 #[serde(deny_unknown_fields)]
 struct WrittenIdentity {
     certificate: PathBuf,
-    #[serde(alias = "key")]
     private_key: PathBuf,
 }
 
@@ -73,7 +72,6 @@ struct WrittenListener {
 #[serde(deny_unknown_fields)]
 struct WrittenTls {
     certificate: PathBuf,
-    #[serde(alias = "key")]
     private_key: PathBuf,
     #[serde(default)]
     client_certificates: ClientCertificates,

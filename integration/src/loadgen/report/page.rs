@@ -1,6 +1,5 @@
 //! `loadgen report`: renders the `--json` output of one or more loads as an HTML page.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -33,12 +32,17 @@ pub fn render_report(args: &ReportArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The time line of a long load is far larger than a file of settings.
+const REPORT_BYTES_MAX: u64 = 4 << 30;
+
 /// One report, or those of several rates.
 fn read(file: &Path) -> anyhow::Result<Vec<Run>> {
-    let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let bytes =
+        input_files::read_at_most(file, REPORT_BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
     let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let no_report = || format!("{}: not what loadgen writes with --json", file.display());
-    let value: serde_json::Value = serde_json::from_slice(&text).with_context(no_report)?;
+    let text = input_files::text::decode(&bytes).with_context(no_report)?;
+    let value: serde_json::Value = serde_json::from_str(&text).with_context(no_report)?;
     if !value.is_array() {
         let report = serde_json::from_value(value).with_context(no_report)?;
         return Ok(vec![Run { name, report }]);
@@ -271,7 +275,7 @@ mod tests {
 
     fn written(folder: &Path, name: &str, text: &str) -> std::path::PathBuf {
         let path = folder.join(name);
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         path
     }
 
@@ -282,7 +286,7 @@ mod tests {
         let many = written(folder.path(), "rates.json", &serde_json::to_string(&[run(), run()]).unwrap());
         let args = ReportArgs { runs: vec![one, many], out: folder.path().join("page.html") };
         render_report(&args).unwrap();
-        let page = fs::read_to_string(&args.out).unwrap();
+        let page = std::fs::read_to_string(&args.out).unwrap();
         for text in ["3 loads", "rates 500/s", "o1 &lt;killed&gt;", "verify_client", "(ms)", "(envelopes/s)", "(MiB)"] {
             assert!(page.contains(text), "{text}");
         }

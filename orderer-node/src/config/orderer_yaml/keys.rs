@@ -166,7 +166,6 @@ const KEYS: &[(&str, Use)] = &[
     ("General.BCCSP.Default", Read),
     ("General.BCCSP.SW.Hash", Read),
     ("General.BCCSP.SW.Security", Read),
-    ("General.BCCSP.SW.SecurityLevel", Ignored(Old)),
     (KEY_STORE, Read),
     (KEY_STORE_PATH, Read),
     ("General.BCCSP.PKCS11.Library", Read),
@@ -176,7 +175,6 @@ const KEYS: &[(&str, Use)] = &[
     ("General.BCCSP.PKCS11.Security", Read),
     ("General.BCCSP.PKCS11.AltID", Read),
     (KEY_IDS, Read),
-    ("General.BCCSP.PKCS11.SecurityLevel", Ignored(Old)),
     ("General.BCCSP.PKCS11.SoftwareVerify", Ignored(Hardware)),
     ("General.BCCSP.PKCS11.Immutable", Ignored(Hardware)),
     ("General.BCCSP.PKCS11.FileKeyStore", Ignored(Hardware)),
@@ -293,6 +291,6 @@ mod tests {
     fn the_names_in_a_section_are_those_right_below_it() {
         assert!(names_in("").is_superset(&BTreeSet::from(["General", "Admin", "BFT"])));
         assert_eq!(names_in("BFT.Sockets"), BTreeSet::from(["Broadcast", "Status"]));
-        assert_eq!(names_in("General.BCCSP.SW"), BTreeSet::from(["Hash", "Security", "SecurityLevel", "FileKeyStore"]));
+        assert_eq!(names_in("General.BCCSP.SW"), BTreeSet::from(["Hash", "Security", "FileKeyStore"]));
     }
 }

@@ -14,7 +14,6 @@ use crate::config::{CertificateFiles, ConfigError, HttpListener, TlsFiles};
 pub(super) struct WrittenHttp {
     listen_address: String,
     certificate: Option<PathBuf>,
-    #[serde(alias = "private_key")]
     key: Option<PathBuf>,
     #[serde(default)]
     client_root_cas: Vec<PathBuf>,

@@ -30,7 +30,7 @@ fn the_manual_lists_every_key_of_a_frontend() {
 /// A reader that refuses an unknown key lists the keys that it expects, so no second list has to be kept.
 fn keys_in(headers: &str, prefix: &str, refusal: &dyn Fn(&str) -> String) -> Option<BTreeSet<String>> {
     let message = refusal(&format!("{headers}no_such_key = 0\n"));
-    let (_, expected) = message.split_once("unknown field `no_such_key`")?;
+    let (_, expected) = message.split_once("unknown field `no_such_key`").or(message.split_once("key `no_such_key`"))?;
     let mut keys = BTreeSet::new();
     for name in expected.split('`').skip(1).step_by(2) {
         let key = format!("{prefix}{name}");
