@@ -103,20 +103,26 @@ fn with_brackets_indented(text: &str) -> Option<String> {
     (depth == 0 && indented.len() > text.len()).then_some(indented)
 }
 
-/// Names a cause that cannot be seen in an editor. The parser often stops a line after it.
+/// Names a cause that is hard to see in an editor. The parser often stops a line after it.
 fn explain(error: &ScanError, text: &str) -> NotYaml {
     let line = error.marker().line();
     let mut near = (1..).zip(text.lines()).skip(line.saturating_sub(2)).take(3);
-    let cause = near.find_map(|(line, text)| Some(NotYaml { line, why: odd_indentation(text)?.to_owned() }));
+    let cause = near.find_map(|(line, text)| Some(NotYaml { line, why: hidden_mistake(text)?.to_owned() }));
     cause.unwrap_or_else(|| NotYaml { line, why: error.info().to_owned() })
 }
 
-fn odd_indentation(line: &str) -> Option<&'static str> {
+fn lacks_space(line: &str) -> bool {
+    let is_key = |key: &str| key.bytes().all(|byte| byte.is_ascii_alphabetic());
+    line.split_once(':').is_some_and(|(key, value)| is_key(key) && value.starts_with(|it: char| !it.is_whitespace()))
+}
+
+fn hidden_mistake(line: &str) -> Option<&'static str> {
     let content = line.trim_start();
     match line.trim_start_matches(' ').chars().next()? {
         _ if content.is_empty() || content.starts_with('#') => None,
         '\t' => Some("is indented with a tab; YAML needs spaces"),
-        first if first.is_whitespace() => Some(ODD_SPACE),
+        first if first.is_whitespace() || content.contains(":\u{a0}") => Some(ODD_SPACE),
+        _ if lacks_space(content) => Some("needs a space after the colon of its key"),
         _ => None,
     }
 }
@@ -318,6 +324,8 @@ mod tests {
             ("a: *x\n", 1, ""),
             ("a:\n  b: 1\n\tc: 2\n", 3, "indented with a tab"),
             ("a:\n\u{a0}\u{a0}b: 1\n", 2, "no-break space"),
+            ("a:\n  b:\u{a0}1\n  c: 2\n", 2, "no-break space"),
+            ("a:\n  b: 1\n  c:2\n  d: 3\n", 3, "a space after the colon"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.why.contains(why), "{text:?}: {error:?}");

@@ -156,7 +156,8 @@ fn rule(json: &Json) -> anyhow::Result<SignaturePolicy> {
 fn principal(json: &Json) -> anyhow::Result<MspPrincipal> {
     let name = text_at(json, "principal_classification")?;
     let content = field(json, "principal");
-    let classification = Classification::from_str_name(&name).with_context(|| format!("principal {name:?}"))?;
+    let classification = Classification::from_str_name(&name)
+        .with_context(|| format!("principal_classification {name:?} is not known"))?;
     let principal = match classification {
         Classification::Role => {
             let name = text_at(content, "role")?;
@@ -228,7 +229,7 @@ fn number(json: &Json) -> anyhow::Result<i64> {
             .as_i64()
             .or_else(|| input_files::value::number(&number.to_string()).ok())
             .context("not a whole number"),
-        Json::String(text) => Ok(text.parse()?),
+        Json::String(text) => text.parse().ok().with_context(|| format!("{text:?} is not a whole number")),
         _ => bail!("not a number"),
     }
 }

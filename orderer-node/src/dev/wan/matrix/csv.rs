@@ -94,7 +94,8 @@ fn read_header(cells: &[String]) -> Result<Vec<String>, String> {
 }
 
 fn place(sites: &[String], name: &str) -> Option<usize> {
-    sites.iter().position(|site| site.eq_ignore_ascii_case(name))
+    let name = name.to_lowercase();
+    sites.iter().position(|site| site.to_lowercase() == name)
 }
 
 /// The cells without the empty ones at their end, but at least `count` of them.
@@ -168,6 +169,6 @@ mod tests {
         ] {
             assert!(read(text).unwrap_err().to_string().contains(cause), "{text}");
         }
-        assert_eq!(read("site,a,b\na,,1.234\n").unwrap().round_trip(0, 1).mean_ms, 1.234);
+        assert_eq!(read("site,SÃO,b\nSão,,1.234\n").unwrap().round_trip(0, 1).mean_ms, 1.234);
     }
 }
