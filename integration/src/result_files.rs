@@ -17,6 +17,10 @@ pub(crate) fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
 
 /// Reads a file that should be what `expected` says, as in "a report".
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path, expected: &str) -> anyhow::Result<T> {
-    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not {expected}", file.display()))
+    let bytes = input_files::read_at_most(file, BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+    let wrong = || format!("{} is not {expected}", file.display());
+    serde_json::from_str(&input_files::text::decode(&bytes).with_context(wrong)?).with_context(wrong)
 }
+
+/// The time line of a long load is far larger than a file of settings.
+const BYTES_MAX: u64 = 4 << 30;

@@ -10,7 +10,7 @@ use crate::loadgen::metrics::sampler::ProcessShare;
 use crate::loadgen::metrics::stages::ProcessStages;
 use crate::loadgen::metrics::timeline::Tick;
 use crate::page::{Axis, BarPart, Chart, Mark, Page, Part, Section, Series, StackedBars, Table};
-use crate::result_files::write_text;
+use crate::result_files::{read_json, write_text};
 
 /// A load by the name of its file.
 struct Run {
@@ -32,17 +32,11 @@ pub fn render_report(args: &ReportArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The time line of a long load is far larger than a file of settings.
-const REPORT_BYTES_MAX: u64 = 4 << 30;
-
 /// One report, or those of several rates.
 fn read(file: &Path) -> anyhow::Result<Vec<Run>> {
-    let bytes =
-        input_files::read_at_most(file, REPORT_BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
     let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let no_report = || format!("{}: not what loadgen writes with --json", file.display());
-    let text = input_files::text::decode(&bytes).with_context(no_report)?;
-    let value: serde_json::Value = serde_json::from_str(&text).with_context(no_report)?;
+    let no_report = || format!("{} is not what loadgen writes with --json", file.display());
+    let value: serde_json::Value = read_json(file, "what loadgen writes with --json")?;
     if !value.is_array() {
         let report = serde_json::from_value(value).with_context(no_report)?;
         return Ok(vec![Run { name, report }]);
