@@ -2,8 +2,8 @@
 //!
 //! An ordering group never changes: its members are the consenters with their pinned keys. Another host, port or
 //! certificate with the same key affects only how a member is reached. Another set moves the channel to another group
-//! (PROTOCOL.md, Succession), whose members continue from the last decision of the old one. They must include a quorum
-//! of the old members, so that enough of them know what the old group committed to.
+//! (docs/internals/membership.md#succession), whose members continue from the last decision of the old one. They must
+//! include a quorum of the old members, so that enough of them know what the old group committed to.
 
 use thiserror::Error;
 

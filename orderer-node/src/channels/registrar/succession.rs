@@ -1,4 +1,4 @@
-//! Moves a channel to the group of its new consenters (PROTOCOL.md#normal-phase).
+//! Moves a channel to the group of its new consenters (docs/internals/membership.md#succession).
 //!
 //! ```text
 //! the old group orders the config block -> its certificate is complete here -> the new group is started or joined
