@@ -1,7 +1,7 @@
 //! Tests of what a node says when it cannot do its work for a channel.
 
+mod client_certificates;
 mod identity;
-mod pulling;
 mod quorum;
 
 use std::fs;

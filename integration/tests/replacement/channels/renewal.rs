@@ -43,6 +43,16 @@ pub fn enrol(keys: &CryptoFolder, id: u16, unit: Option<&str>, lifetime: Duratio
     certify_for(lifetime, params, &msp.join("keystore/priv_sk"), &authority, &certificate);
 }
 
+/// Writes a certificate for a node's TLS key that is good for clients alone.
+pub fn certify_as_client(keys: &CryptoFolder, id: u16, certificate_file: &Path) {
+    let tls = keys.orderer(id.into()).join("tls");
+    fs::copy(tls.join("server.crt"), certificate_file).unwrap();
+    let mut params = named("client.orderer.example.com");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let authority = authority(keys.orderers_msp().parent().unwrap(), "tlsca");
+    certify(params, &tls.join("server.key"), &authority, certificate_file);
+}
+
 fn authority(organisation: &Path, kind: &str) -> Issuer<'static, KeyPair> {
     let folder = organisation.join(kind);
     let certificate = fs::read_to_string(folder.join(format!("{kind}.orderer.example.com-cert.pem"))).unwrap();

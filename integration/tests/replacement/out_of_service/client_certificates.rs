@@ -1,9 +1,10 @@
-//! The transport over which a follower pulls blocks.
+//! The certificate with which a node connects to other orderers.
 
 use std::path::Path;
 
 use integration::site::wait_until;
 
+use crate::channels::renewal::certify_as_client;
 use crate::orderers::Orderers;
 use crate::orderers::new_tls::NewTls;
 
@@ -37,4 +38,19 @@ async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_th
             .await
             .unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consenters_order_with_cluster_certificates_that_are_good_for_clients_alone() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2]);
+    for id in [1, 2] {
+        let file = orderers.file(&format!("client-{id}.crt"));
+        certify_as_client(&orderers.keys, id, Path::new(&file));
+        orderers.set(id..=id, "ORDERER_GENERAL_CLUSTER_CLIENTCERTIFICATE", &file);
+    }
+    orderers.start_and_join(&[1, 2]).await;
+    let sent = orderers.order(1, 5).await;
+    orderers.check_chain_at(&[1, 2], &sent).await;
+    orderers.wait_until_ready(2).await;
 }
