@@ -69,7 +69,7 @@ impl Members {
     #[must_use]
     pub fn consents(&self, member: ReplicaId, level: Level, signature: &[u8]) -> bool {
         let pin = self.pins.get(member.index());
-        pin.is_some_and(|pin| pin.verify(&level.consent(self.group, member), signature).is_ok())
+        pin.is_some_and(|pin| pin.verifies_statement(&level.consent(self.group, member), signature))
     }
 
     /// Whether these are the consents of all members, in the order of the view.

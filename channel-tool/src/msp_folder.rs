@@ -1,6 +1,7 @@
 //! Reading of MSP folders (docs/fabric-contract.md#local-msp).
 
 mod node_ous;
+mod private_key;
 mod signing_identity;
 
 use std::path::{Path, PathBuf};

@@ -13,4 +13,5 @@ pub(crate) mod manager;
 pub(crate) mod node_ous;
 pub(crate) mod provider;
 pub(crate) mod setup;
+pub(crate) mod tls_client;
 pub(crate) mod version;

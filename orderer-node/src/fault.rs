@@ -41,6 +41,9 @@ pub enum Fault {
     /// A block could not be signed.
     #[error("cannot sign blocks: {0}")]
     Signing(String),
+    /// The token with the signing key fails. Whoever needs the signature tries again, so this does not stop a node.
+    #[error(transparent)]
+    Token(#[from] frontend_shim::identity::token::TokenError),
     /// Ours differs from what we stored before: a fork inside this node.
     #[error(
         "channel {channel}: block {number} was decided again with another header; the data folder does not belong to this history"

@@ -9,6 +9,7 @@ mod frontend_admission;
 mod frontends;
 mod keyring;
 mod levels;
+mod own;
 #[cfg(test)]
 pub(crate) mod test_authority;
 
@@ -20,3 +21,4 @@ pub use frontend_admission::AdmitError;
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
 pub(crate) use levels::LevelNotice;
+pub(crate) use own::OwnMember;

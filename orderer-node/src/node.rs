@@ -11,6 +11,7 @@ use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::Service;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
+use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::links::router::Router;
@@ -34,6 +35,7 @@ use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
+use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
@@ -93,7 +95,10 @@ pub async fn start(
     shutdown: CancellationToken,
 ) -> anyhow::Result<Registrar> {
     let stamp = Stamp::read(&config.data_dir)?;
-    let started = Node::prepare(config)?.start(config, log, faults, shutdown).await;
+    let owned = config.clone();
+    // A token may take long to answer.
+    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned)).await??;
+    let started = node.start(config, log, faults, shutdown).await;
     let advise =
         |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
     started.inspect(|_| stamp.renew()).map_err(advise)
@@ -106,8 +111,8 @@ struct Node {
     mesh_identity: TlsIdentity,
     /// Shown to nodes that this one connects to.
     mesh_client_identity: TlsIdentity,
-    /// None if the key is of a kind that cannot pin a consenter.
-    tls_key: Option<Arc<SigningKey>>,
+    /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
+    tls_key: Arc<SigningKey>,
     channels: Channels,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
@@ -115,7 +120,8 @@ struct Node {
 
 impl Node {
     fn prepare(config: &Resolved) -> anyhow::Result<Self> {
-        let msp = LocalMsp::load_with_keystore(&config.msp.dir, &config.msp.keystore, &config.msp.id)?;
+        let msp =
+            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
         let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
         let files = config.mesh_identity.as_ref().context(
@@ -123,7 +129,9 @@ impl Node {
         )?;
         let mesh_identity = load(files)?;
         let mesh_client_identity = load(config.mesh_client_identity.as_ref().unwrap_or(files))?;
-        let tls_key = SigningKey::load(&files.key).ok().map(Arc::new);
+        let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
+            .map(Arc::new)
+            .with_context(|| files.key.display().to_string())?;
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         let channels = Channels::new().context("cannot start the thread that syncs ledgers")?;
@@ -148,6 +156,7 @@ impl Node {
         if config.stage_times_exact {
             stages::time_every_visit();
         }
+        let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
         log_verification_mode(config.verification);
         services::warn_of_ignored_settings(config);
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
@@ -212,7 +221,7 @@ impl Node {
         // Listeners and frontends live as long as the node.
         tokio::spawn(async move {
             shutdown.cancelled().await;
-            drop(observer);
+            drop((observer, closing));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)
@@ -225,8 +234,9 @@ impl Node {
         (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
         faults: Faults,
     ) -> anyhow::Result<Registrar> {
+        let identity = Arc::new(self.msp.identity().clone());
         let hosting = HostingSetup {
-            identity: Arc::new(self.msp.identity().clone()),
+            identity: Arc::clone(&identity),
             mesh_identity: self.mesh_client_identity.clone(),
             addresses: config.addresses.clone(),
             dir: config.data_dir.join("groups"),
@@ -238,14 +248,14 @@ impl Node {
             // One thread is always free of large jobs.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
             hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
-            sign: WorkPool::start("sign", threads(), crate::execution::signer::BLOCKS_SIGNING_MAX)?,
+            sign: BlockSigner::new(identity).start_pool(threads())?,
             mesh_door: mesh_acceptor.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
             faults,
         };
         let setup = RegistrarSetup {
             data_dir: config.data_dir.clone(),
-            tls_key: self.tls_key.clone(),
+            tls_key: Some(Arc::clone(&self.tls_key)),
             tls: self.tls.clone(),
             channels: self.channels.clone(),
             hosting,
@@ -280,12 +290,25 @@ impl Node {
             // consenters.
             let authorities = services::authorities(&files.client_root_cas)?;
             let trusted = TrustedClients::following(self.channels.clone(), authorities)?;
-            ClientAuth::Required(Arc::new(trusted.looking_back(files.time_shift)))
+            ClientAuth::Required(Arc::new(
+                trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric),
+            ))
         } else {
             ClientAuth::Requested
         };
         let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
+    }
+}
+
+/// Ends the calls to a token when the node stops, before the process exits.
+struct ClosesToken(Arc<SigningKey>);
+
+impl Drop for ClosesToken {
+    fn drop(&mut self) {
+        if let Some(token) = self.0.token() {
+            token.close();
+        }
     }
 }
 

@@ -12,6 +12,7 @@ mod vote_binding;
 mod vote_keys;
 
 pub use pinned::{MemberKey, PinnedKey};
+pub use store::stored_vote_keys;
 pub use vote::{VoteKey, VotePublicKey};
 pub use vote_binding::{BindingReject, VoteBinding};
 pub use vote_keys::{BindError, VoteKeys};

@@ -6,11 +6,9 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use fabric_channel::{Certificate, serialise};
-use p256::SecretKey;
-use p256::ecdsa::signature::Signer as _;
-use p256::ecdsa::{Signature, SigningKey};
-use p256::pkcs8::{DecodePrivateKey as _, EncodePublicKey as _};
+use input_files::credentials::{self, CredentialError};
 
+use super::private_key::PrivateKey;
 use super::{files_of, pem_files};
 use crate::{display, files};
 
@@ -18,7 +16,7 @@ use crate::{display, files};
 pub(crate) struct SigningIdentity {
     name: String,
     creator: Bytes,
-    key: SigningKey,
+    key: PrivateKey,
 }
 
 impl SigningIdentity {
@@ -28,23 +26,24 @@ impl SigningIdentity {
         let name = || folder.display().to_string();
         let pem = pem_files(&folder.join("signcerts"))?.into_iter().next();
         let pem = pem.with_context(|| format!("{}: no certificate in signcerts", name()))?;
-        let certificate = Certificate::from_pem(&pem).with_context(|| format!("{}: signcerts", name()))?;
+        let certificate = own_certificate(&pem).with_context(|| format!("{}: signcerts", name()))?;
+        let mut unusable = None;
         for path in files_of(&folder.join("keystore"))? {
-            let Some(secret) = read_key(&files::read(&path)?) else {
-                continue;
-            };
-            let public = secret.public_key().to_public_key_der().map_err(|_| anyhow!("{}: the key", path.display()))?;
-            if public.as_bytes() == &certificate.spki_der()[..] {
-                let creator = serialise(msp_id, certificate.to_pem().as_bytes());
-                let name = format!("{msp_id}/{}", display::name(&certificate));
-                return Ok(Self { name, creator, key: SigningKey::from(secret) });
+            match credentials::private_keys(&files::read(&path)?) {
+                Ok(keys) => {
+                    if let Some(key) = keys.iter().find_map(|key| PrivateKey::of(&certificate, key.secret_der())) {
+                        let creator = serialise(msp_id, certificate.to_pem().as_bytes());
+                        return Ok(Self { name: format!("{msp_id}/{}", display::name(&certificate)), creator, key });
+                    }
+                }
+                Err(CredentialError::Missing { .. }) => {}
+                Err(error) => unusable = Some(anyhow!("{}: {error}", path.display())),
             }
         }
-        Err(anyhow!(
-            "{}: keystore has no P-256 key in PEM that belongs to the certificate of {}",
-            name(),
-            display::name(&certificate)
-        ))
+        Err(unusable.unwrap_or_else(|| {
+            let owner = display::name(&certificate);
+            anyhow!("{}: keystore has no ECDSA or Ed25519 key that belongs to the certificate of {owner}", name())
+        }))
     }
 
     /// A marshalled `SerializedIdentity`.
@@ -52,17 +51,17 @@ impl SigningIdentity {
         &self.creator
     }
 
-    /// ECDSA over SHA-256, DER with low S, as Fabric demands.
+    /// A signature as Fabric demands it.
     pub(crate) fn sign(&self, message: &[u8]) -> Bytes {
-        let signature: Signature = self.key.sign(message);
-        signature.normalize_s().to_der().as_bytes().to_vec().into()
+        self.key.sign(message).into()
     }
 }
 
-/// PKCS#8 as Fabric writes it, or SEC1.
-fn read_key(pem: &[u8]) -> Option<SecretKey> {
-    let text = std::str::from_utf8(pem).ok()?;
-    SecretKey::from_pkcs8_pem(text).or_else(|_| SecretKey::from_sec1_pem(text)).ok()
+/// Of a chain, the first certificate that is no authority's.
+fn own_certificate(pem: &[u8]) -> anyhow::Result<Certificate> {
+    let chain = credentials::certificates(pem).unwrap_or_default();
+    let own = chain.iter().filter_map(|der| Certificate::from_der(der).ok()).find(|certificate| !certificate.is_ca());
+    Ok(own.map_or_else(|| Certificate::from_pem(pem), Ok)?)
 }
 
 /// MSP and name, never the key.

@@ -229,7 +229,7 @@ fn a_signer_without_certificate_or_key_is_refused() {
     std::fs::create_dir(folder.join("keystore")).unwrap();
     std::fs::copy(data("crypto/org2/keystore/priv_sk"), folder.join("keystore/b")).unwrap();
     channel(&format!("update sign --msp-dir {{t}} --msp-id A {update}"), folder)
-        .fails_with("keystore has no P-256 key in PEM that belongs to the certificate of Admin@org1.example.com");
+        .fails_with("keystore has no ECDSA or Ed25519 key that belongs to the certificate of Admin@org1.example.com");
 }
 
 fn sign(folder: &Path, who: &str, msp_id: &str) {

@@ -12,7 +12,7 @@ pub enum KeyAlgorithm {
     Ecdsa(Curve),
     /// Ed25519, for identities only on channels with capability V3_0.
     Ed25519,
-    /// RSA, for certificate authorities only.
+    /// RSA, for certificate authorities and TLS only.
     Rsa,
 }
 

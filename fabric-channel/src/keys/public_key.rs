@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
 use fabric_proto::ecdsa::Curve;
 
-use crate::keys::algorithm::{KeyAlgorithm, KeyError, key_algorithm_of, optional_element};
+use crate::keys::algorithm::{Hash, KeyAlgorithm, KeyError, SignatureAlgorithm, key_algorithm_of, optional_element};
 use crate::keys::p224_key::P224Key;
 use crate::keys::rsa_key::RsaKey;
 use crate::keys::table_cache::FrequentKey;
@@ -76,6 +76,16 @@ impl PublicKey {
     #[must_use]
     pub fn algorithm(&self) -> KeyAlgorithm {
         self.0.algorithm
+    }
+
+    /// Verifies a statement of a consenter under the key that pins it: a Fabric signature, or RSA-PSS with SHA-256. A
+    /// channel of type etcdraft pins TLS keys, which may be RSA.
+    #[must_use]
+    pub fn verifies_statement(&self, statement: &[u8], signature: &[u8]) -> bool {
+        match self.0.algorithm {
+            KeyAlgorithm::Rsa => self.has_signed(SignatureAlgorithm::RsaPss(Hash::Sha256), statement, signature),
+            _ => self.verify(statement, signature).is_ok(),
+        }
     }
 
     /// `SubjectPublicKeyInfo` in DER, byte for byte as the certificate holds it. This is what consenters are pinned by.

@@ -112,6 +112,12 @@ impl CaTree {
         keep_sound(&mut chains, check_tls_usage)
     }
 
+    /// Checks that some chain leads from the certificate of a TLS client to a root, at this time.
+    pub(crate) fn check_tls_client(&self, certificate: &Certificate, now_unix_s: i64) -> Result<(), ChainError> {
+        let mut chains = Search::new(self, Some(now_unix_s)).run(certificate)?;
+        keep_sound(&mut chains, check_client_usage)
+    }
+
     /// Rewrites the certificate's own signature to low-S. Only ECDSA-signed certificates are affected; those must have
     /// a chain.
     pub(crate) fn sanitise(&self, certificate: &Certificate) -> Result<Certificate, SanitiseError> {
@@ -293,8 +299,13 @@ fn check_server_usage(chain: &[Certificate]) -> Result<(), ChainError> {
 
 /// Every certificate of the chain may authenticate servers, or every one may authenticate clients.
 fn check_tls_usage(chain: &[Certificate]) -> Result<(), ChainError> {
+    check_client_usage(chain).or_else(|_| check_server_usage(chain))
+}
+
+/// Every certificate of the chain may authenticate clients.
+fn check_client_usage(chain: &[Certificate]) -> Result<(), ChainError> {
     let allows = |certificate: &Certificate| certificate.extensions().may_authenticate_clients;
-    if chain.iter().all(allows) { Ok(()) } else { check_server_usage(chain) }
+    if chain.iter().all(allows) { Ok(()) } else { Err(ChainError::KeyUsage) }
 }
 
 /// Every authority of the chain allows the names of the certificates below it.

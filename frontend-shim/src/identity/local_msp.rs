@@ -1,12 +1,12 @@
-//! Loads the local MSP folder.
-//! The certificate is in `signcerts/` and its key in `keystore/`, beside the folders of its authorities.
+//! Loads the signing identity of a local MSP folder.
 //!
-//! Loading fails if every signature would be worthless: the authorities in `cacerts/` did not issue the certificate, or
-//! its key is missing. An expired certificate is only logged as an error, because only a running node can follow the
-//! configuration update that replaces it.
+//! The certificate is in `signcerts/`, and its key in `keystore/` or in a token. Loading fails if every signature would
+//! be worthless: the authorities in `cacerts/` did not issue the certificate, or its key is missing. An expired
+//! certificate is only logged as an error, because only a running node can follow the configuration update that
+//! replaces it.
 //!
-//! Files that are not PEM are skipped, as in Fabric. The key is found by its public key, of which an SKI is the hash,
-//! whatever its file is called. `config.yaml` is not read: the channel's definition of the MSP decides on roles
+//! Files that hold something else are skipped, as in Fabric. The key is found by its public key, of which an SKI is the
+//! hash, whatever its file is called. `config.yaml` is not read: the channel's definition of the MSP decides on roles
 //! (docs/fabric-contract.md#local-msp).
 
 use std::path::{Path, PathBuf};
@@ -14,11 +14,13 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use fabric_channel::{Certificate, IdentityError, InvalidIdentity, Msp, MspError, MspVersion};
+use fabric_channel::{Certificate, IdentityError, InvalidIdentity, KeyAlgorithm, Msp, MspError, MspVersion};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
+use input_files::credentials::{self, CredentialError};
 use prost::Message as _;
 
-use crate::identity::signing::{SigningIdentity, SigningKey};
+use crate::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
+use crate::identity::token::{TokenError, TokenKey, TokenSettings};
 
 /// A loaded local MSP.
 #[derive(Clone, Debug)]
@@ -39,7 +41,7 @@ pub enum KeyError {
         source: std::io::Error,
     },
     /// A folder without what must be in it.
-    #[error("{}: no {what} in PEM in this folder", path.display())]
+    #[error("{}: no {what} in PEM or DER in this folder", path.display())]
     Missing {
         /// The folder that was searched.
         path: PathBuf,
@@ -89,6 +91,17 @@ pub enum KeyError {
         /// How many keys of the right kind are in it.
         keys: usize,
     },
+    /// A file with the right kind of content that cannot be used.
+    #[error("{}: {reason}", path.display())]
+    Unusable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The token does not sign for the certificate.
+    #[error(transparent)]
+    Token(#[from] TokenError),
 }
 
 impl LocalMsp {
@@ -105,12 +118,33 @@ impl LocalMsp {
     /// # Errors
     /// See [`KeyError`]; the text names the file or folder.
     pub fn load_with_keystore(dir: &Path, keystore: &Path, msp_id: &str) -> Result<Self, KeyError> {
-        let (path, pem) = first_certificate(&dir.join("signcerts"))?;
-        let msp = read_msp(dir, msp_id)?;
-        let identity = msp.deserialise(&pem).map_err(|source| KeyError::Identity { path: path.clone(), source })?;
-        identity.validity().map_err(|source| KeyError::Invalid { path: path.clone(), source })?;
-        let certificate = identity.certificate().clone();
-        let key = find_key(keystore, &certificate, &path)?;
+        Self::load_with_token(dir, keystore, None, msp_id)
+    }
+
+    /// As [`LocalMsp::load_with_keystore`], with the private key in a token if one is given. The keystore need not exist
+    /// then; see [`SigningKey::in_token`] for what it is read for. Blocks until the token has answered.
+    ///
+    /// # Errors
+    /// See [`KeyError`]; the text names the file, folder or token.
+    pub fn load_with_token(
+        dir: &Path,
+        keystore: &Path,
+        token: Option<&TokenSettings>,
+        msp_id: &str,
+    ) -> Result<Self, KeyError> {
+        let (path, own) = own_certificate(&dir.join("signcerts"))?;
+        let authorities = Authorities::read(dir)?;
+        let certificate = authorities
+            .validate(&own, &path, msp_id)
+            .or_else(|error| authorities.unbundled().validate(&own, &path, msp_id).map_err(|_| error))?;
+        let key = match (token, find_key(keystore, &certificate, &path)) {
+            (None, in_file) => in_file?,
+            (Some(token), in_file) => {
+                let key = TokenKey::open(token, certificate.public_key())?;
+                tracing::info!(token = key.label(), sessions = key.sessions(), "the signing key is in a PKCS#11 token");
+                SigningKey::in_token(key, certificate.spki_der(), in_file.ok())
+            }
+        };
         let has_expired = certificate.not_after_unix_s() < now_unix_s();
         if has_expired {
             tracing::error!(
@@ -135,63 +169,132 @@ impl LocalMsp {
     }
 }
 
-/// The first file of `signcerts/`, by name, that holds a certificate.
-fn first_certificate(folder: &Path) -> Result<(PathBuf, Bytes), KeyError> {
-    pem_files(folder)?
-        .into_iter()
-        .next()
-        .ok_or_else(|| KeyError::Missing { path: folder.to_owned(), what: "certificate" })
-}
-
-/// The authorities alone, at the oldest level of behaviour, which asks nothing of roles.
-fn read_msp(dir: &Path, msp_id: &str) -> Result<Msp, KeyError> {
-    let roots = dir.join("cacerts");
-    let root_certs = bytes_of(pem_files(&roots)?);
-    if root_certs.is_empty() {
-        return Err(KeyError::Missing { path: roots, what: "certificate" });
+/// The first file of `signcerts/`, by name, that holds a certificate. Of a chain, the one that is no authority's.
+fn own_certificate(folder: &Path) -> Result<(PathBuf, Certificate), KeyError> {
+    let (path, found) = parsed_files(folder, "certificate", credentials::certificates)?.swap_remove(0);
+    let mut parsed: Vec<_> = found.iter().map(|der| Certificate::from_der(der)).collect();
+    let at = parsed.iter().position(|parsed| !parsed.as_ref().is_ok_and(Certificate::is_ca)).unwrap_or(0);
+    match parsed.swap_remove(at) {
+        Ok(certificate) => Ok((path, certificate)),
+        Err(error) => Err(KeyError::Identity { path, source: error.into() }),
     }
-    let definition = FabricMspConfig {
-        name: msp_id.to_owned(),
-        root_certs,
-        intermediate_certs: bytes_of(pem_files_if_there(&dir.join("intermediatecerts"))?),
-        revocation_list: bytes_of(pem_files_if_there(&dir.join("crls"))?),
-        ..FabricMspConfig::default()
-    };
-    let config = MspConfig { config: definition.encode_to_vec().into(), ..MspConfig::default() };
-    Msp::from_config(&config, MspVersion::V1_0).map_err(|source| KeyError::Authorities { path: dir.to_owned(), source })
 }
 
+/// What validates the certificate, in PEM. As in Fabric, only the first value of each entry counts.
+struct Authorities<'a> {
+    dir: &'a Path,
+    roots: Vec<Bytes>,
+    intermediates: Vec<Bytes>,
+    revocation_lists: Vec<Bytes>,
+}
+
+impl<'a> Authorities<'a> {
+    fn read(dir: &'a Path) -> Result<Self, KeyError> {
+        let read = |folder: &str, parse: fn(&[u8]) -> Result<Vec<u8>, CredentialError>| {
+            let files = parsed_files(&dir.join(folder), "certificate", parse)?;
+            Ok(files.into_iter().map(|(_, pem)| Bytes::from(pem)).collect())
+        };
+        let read_if_there = |folder: &str, parse| match dir.join(folder).is_dir().then(|| read(folder, parse)) {
+            None | Some(Err(KeyError::Missing { .. })) => Ok(Vec::new()),
+            Some(read) => read,
+        };
+        Ok(Self {
+            dir,
+            roots: read("cacerts", credentials::certificates_for_fabric)?,
+            intermediates: read_if_there("intermediatecerts", credentials::certificates_for_fabric)?,
+            revocation_lists: read_if_there("crls", credentials::revocation_lists_for_fabric)?,
+        })
+    }
+
+    /// With every certificate of every file, as a root if it has issued itself. This is the second choice, because a
+    /// bundle may hold a renewed authority beside the old one, and an identity must have exactly one chain.
+    fn unbundled(&self) -> Self {
+        let bundles = self.roots.iter().chain(&self.intermediates);
+        let all = bundles.flat_map(|pem| credentials::certificates(pem).unwrap_or_default());
+        let (roots, intermediates): (Vec<_>, Vec<_>) = all
+            .filter_map(|der| Certificate::from_der(&der).ok())
+            .partition(|certificate| certificate.issuer_der() == certificate.subject_der());
+        let pem = |all: Vec<Certificate>| all.iter().map(|certificate| certificate.to_pem().into()).collect();
+        let revocation_lists = self.revocation_lists.clone();
+        Self { dir: self.dir, roots: pem(roots), intermediates: pem(intermediates), revocation_lists }
+    }
+
+    /// The certificate in its sanitised form, if it is valid by rules that ask nothing of roles.
+    fn validate(&self, certificate: &Certificate, path: &Path, msp_id: &str) -> Result<Certificate, KeyError> {
+        let pem = Bytes::from(certificate.to_pem());
+        // Whether a channel takes Ed25519 is for its capabilities to say. The rules that know it want an administrator.
+        let (version, admins) = match certificate.public_key().algorithm() {
+            KeyAlgorithm::Ed25519 => (MspVersion::V3_0, vec![pem.clone()]),
+            _ => (MspVersion::V1_0, Vec::new()),
+        };
+        let definition = FabricMspConfig {
+            name: msp_id.to_owned(),
+            root_certs: self.roots.clone(),
+            intermediate_certs: self.intermediates.clone(),
+            revocation_list: self.revocation_lists.clone(),
+            admins,
+            ..FabricMspConfig::default()
+        };
+        let config = MspConfig { config: definition.encode_to_vec().into(), ..MspConfig::default() };
+        let msp = Msp::from_config(&config, version)
+            .map_err(|source| KeyError::Authorities { path: self.dir.to_owned(), source })?;
+        let identity = msp.deserialise(&pem).map_err(|source| KeyError::Identity { path: path.to_owned(), source })?;
+        identity.validity().map_err(|source| KeyError::Invalid { path: path.to_owned(), source })?;
+        Ok(identity.certificate().clone())
+    }
+}
+
+/// A key that cannot be used is named only if the certificate's is not found, because it may be that one.
 fn find_key(keystore: &Path, certificate: &Certificate, path: &Path) -> Result<SigningKey, KeyError> {
-    let mut keys = 0;
-    for (file, pem) in pem_files(keystore)? {
-        match SigningKey::from_pem(&pem) {
-            Ok(key) if key.is_key_of(certificate) => return Ok(key),
-            Ok(_) => keys += 1,
-            Err(error) => tracing::debug!(file = %file.display(), %error, "passed over"),
+    let (mut keys, mut unusable) = (0, None);
+    for (file, content) in files(keystore)? {
+        match SigningKey::all_in(&content) {
+            Ok(found) => {
+                keys += found.len();
+                if let Some(key) = found.into_iter().find(|key| key.is_key_of(certificate)) {
+                    return Ok(key);
+                }
+            }
+            Err(SigningKeyError::NotPem) => tracing::debug!(file = %file.display(), "passed over"),
+            Err(error) => unusable = unusable.or(Some(KeyError::Unusable { path: file, reason: error.to_string() })),
         }
     }
-    if keys == 0 {
-        return Err(KeyError::Missing { path: keystore.to_owned(), what: "ECDSA P-256 private key" });
+    Err(unusable.unwrap_or_else(|| match keys {
+        0 => KeyError::Missing { path: keystore.to_owned(), what: "private key" },
+        _ => KeyError::Mismatch { certificate: path.to_owned(), keystore: keystore.to_owned(), keys },
+    }))
+}
+
+/// What `parse` finds in the files of a folder, at least one. A damaged file is an error only if there is no other.
+fn parsed_files<T>(
+    folder: &Path,
+    what: &'static str,
+    parse: fn(&[u8]) -> Result<T, CredentialError>,
+) -> Result<Vec<(PathBuf, T)>, KeyError> {
+    let (mut found, mut unusable) = (Vec::new(), Vec::new());
+    for (path, content) in files(folder)? {
+        match parse(&content) {
+            Ok(parsed) => found.push((path, parsed)),
+            Err(CredentialError::Missing { .. }) => {}
+            Err(error) => unusable.push(KeyError::Unusable { path, reason: error.to_string() }),
+        }
     }
-    Err(KeyError::Mismatch { certificate: path.to_owned(), keystore: keystore.to_owned(), keys })
+    if found.is_empty() {
+        return Err(unusable.pop().unwrap_or_else(|| KeyError::Missing { path: folder.to_owned(), what }));
+    }
+    unusable.iter().for_each(|error| tracing::warn!("a file is passed over: {error}"));
+    Ok(found)
 }
 
-fn pem_files_if_there(folder: &Path) -> Result<Vec<(PathBuf, Bytes)>, KeyError> {
-    if folder.is_dir() { pem_files(folder) } else { Ok(Vec::new()) }
-}
-
-/// The files of a folder that hold PEM, ordered by name.
-fn pem_files(folder: &Path) -> Result<Vec<(PathBuf, Bytes)>, KeyError> {
+/// The files of a folder that are small enough to hold certificates or keys, ordered by name.
+fn files(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, KeyError> {
     let mut found = Vec::new();
     for path in paths_in(folder)? {
-        let read = |source| KeyError::Unreadable { path: path.clone(), source };
-        let metadata = std::fs::metadata(&path).map_err(read)?;
-        if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-            continue;
-        }
-        let content = std::fs::read(&path).map_err(read)?;
-        if is_pem(&content) {
-            found.push((path, content.into()));
+        let unreadable = |source| KeyError::Unreadable { path: path.clone(), source };
+        let metadata = std::fs::metadata(&path).map_err(unreadable)?;
+        if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX {
+            let content = input_files::read(&path).map_err(|error| unreadable(error.cause.into()))?;
+            found.push((path, content));
         }
     }
     Ok(found)
@@ -210,21 +313,12 @@ fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, KeyError> {
     Ok(paths)
 }
 
-fn is_pem(content: &[u8]) -> bool {
-    content.windows(PEM_START.len()).any(|window| window == PEM_START)
-}
-
-fn bytes_of(files: Vec<(PathBuf, Bytes)>) -> Vec<Bytes> {
-    files.into_iter().map(|(_, content)| content).collect()
-}
-
 /// A clock before 1970 makes no certificate expired.
 fn now_unix_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }
 
-const PEM_START: &[u8] = b"-----BEGIN ";
 const FILES_MAX: usize = 1000;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 

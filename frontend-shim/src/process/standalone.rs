@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use crate::api::service::Service;
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
 use crate::channels::{Channels, ChannelsError};
+use crate::identity::client_chains;
 use crate::links::frontend::FrontendHandle;
 use crate::links::router::Router;
 use crate::process::config::{ChannelSettings, ListenerSettings, Settings};
@@ -225,7 +226,9 @@ async fn listen(settings: Vec<ListenerSettings>, channels: &Channels) -> Result<
 
 /// Clients of any organization of the channels (docs/fabric-contract.md#transport), or of these authorities.
 fn required(authorities: Vec<CertificateDer<'static>>, channels: &Channels) -> Result<ClientAuth, TlsError> {
-    Ok(ClientAuth::Required(Arc::new(TrustedClients::following(channels.clone(), authorities)?)))
+    Ok(ClientAuth::Required(Arc::new(
+        TrustedClients::following(channels.clone(), authorities)?.verifying_with(client_chains::as_fabric),
+    )))
 }
 
 fn ledger(data_dir: &Path, id: &ChannelId, channel: &ChannelSettings) -> Result<Ledger, StandaloneError> {

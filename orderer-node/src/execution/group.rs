@@ -107,7 +107,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         group: Arc::clone(&group),
         sources: setup.sources,
         signer: signer.clone(),
-        verify: verify.clone(),
+        // Each fetched block is signed too, and waiting for a token must not hold up the requests of clients.
+        verify: if signer.is_in_token() { sign.clone() } else { verify.clone() },
         faults: faults.clone(),
         limits: CatchUpLimits::default(),
     });

@@ -3,8 +3,12 @@
 //! Blocks of a channel leave the cutter in order, are signed by a pool in any order, and reach the ledger in order
 //! again. What a signature covers is a function of the decided sequence and the signer's header alone
 //! (docs/fabric-contract.md#block-signatures).
+//!
+//! While a token does not sign, blocks wait here. When the queue is full the group's execution waits too, as it does
+//! for a slow disk, and the other members go on without this one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_lc_rs::rand;
 use block_store::ledger::LedgerError;
@@ -15,10 +19,11 @@ use fabric_proto::common::{Block, BlockData, IdentifierHeader, MetadataSignature
 use fabric_proto::metadata::{SignerHeader, block_metadata, ordered_by, signature_preimage};
 use frontend_client::finality::Finality;
 use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::identity::token::TokenKey;
 use futures::StreamExt as _;
 use prost::Message as _;
 use replica_host::stages::Stage;
-use replica_host::work_pool::WorkPool;
+use replica_host::work_pool::{PoolError, WorkPool};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -53,7 +58,20 @@ impl BlockSigner {
         Self { identity }
     }
 
-    /// Signs a header (as DER) together with the value of the signatures slot.
+    /// Starts the threads that sign. Those for a token mostly wait, so there is one for each of its sessions.
+    ///
+    /// # Errors
+    /// The system gives no threads.
+    pub fn start_pool(&self, processors: usize) -> Result<WorkPool, PoolError> {
+        let threads = self.identity.key().token().map_or(processors, TokenKey::sessions);
+        WorkPool::start("sign", threads, BLOCKS_SIGNING_MAX)
+    }
+
+    pub(crate) fn is_in_token(&self) -> bool {
+        self.identity.key().token().is_some()
+    }
+
+    /// Signs a header (as DER) together with the value of the signatures slot. A token blocks the thread.
     ///
     /// # Errors
     /// The system gives no randomness, or the key cannot sign.
@@ -66,7 +84,7 @@ impl BlockSigner {
             SignatureStyle::Identifier(id) => SignerHeader::from_identifier(id, nonce),
         };
         let preimage = signature_preimage(value, &header, header_der);
-        let signature = self.identity.sign(&preimage);
+        let signature = self.identity.key().try_sign(&preimage)?;
         Ok(header.into_signature(signature.into()))
     }
 
@@ -88,54 +106,72 @@ impl BlockSigner {
         self.sign(channel.style, &block.metadata_value, &block.header.der())
     }
 
-    fn finish(&self, job: SigningJob) -> Result<Signed, Fault> {
-        let SigningJob { block, channel, finality } = job;
-        match finality {
-            Finality::Decided => {
-                let (number, encoded) = self.assemble(&channel, block)?;
-                Ok(Signed::Decided(channel, number, encoded))
+    /// Signs in the pool, and waits for a token that fails.
+    async fn finish_in(self, pool: WorkPool, mut job: SigningJob) -> Result<Signed, Fault> {
+        loop {
+            let signer = self.clone();
+            match pool.run(move || Stage::SignBlock.within(|| signer.finish(job))).await {
+                Some(Ok(Attempt::Signed(signed))) => return Ok(signed),
+                Some(Ok(Attempt::Again(returned))) => job = returned,
+                Some(Err(fault)) => return Err(fault),
+                None => return Err(Fault::Signing("a signing thread panicked".to_owned())),
             }
-            Finality::Tentative(regency) => {
-                let signature = self.sign_block(&channel, &block)?;
-                let CutBlock { header, header_hash, metadata_value, data, .. } = block;
-                let data = BlockData { data }.encode_to_vec().into();
-                let block = TentativeBlock { regency, header, header_hash, metadata_value, signature, data };
-                Ok(Signed::Tentative(channel, Box::new(block)))
-            }
+            tokio::time::sleep(TOKEN_PAUSE).await;
         }
     }
 
-    /// The encoded block with this node's signature alone: the one that was made before the decision, if there is one.
-    fn assemble(&self, channel: &JoinedChannel, block: CutBlock) -> Result<(u64, Bytes), Fault> {
-        let made = channel.served.tentative().signature(block.header.number, &block.header_hash, &block.metadata_value);
-        let signature = made.map_or_else(|| self.sign_block(channel, &block), Ok)?;
-        let metadata = block_metadata(block.last_config, ordered_by(block.ordered_by.0), vec![signature]);
-        let number = block.header.number;
-        let data = BlockData { data: block.data };
-        let block = Block { header: Some(block.header), data: Some(data), metadata: Some(metadata) };
-        Ok((number, block.encode_to_vec().into()))
+    fn finish(&self, job: SigningJob) -> Result<Attempt, Fault> {
+        let signature = match self.signature(&job) {
+            Err(Fault::Token(_)) => return Ok(Attempt::Again(job)),
+            signature => signature?,
+        };
+        let SigningJob { block, channel, finality } = job;
+        Ok(Attempt::Signed(match finality {
+            Finality::Decided => Signed::Decided(channel, block.header.number, assemble(block, signature)),
+            Finality::Tentative(regency) => {
+                let CutBlock { header, header_hash, metadata_value, data, .. } = block;
+                let data = BlockData { data }.encode_to_vec().into();
+                let block = TentativeBlock { regency, header, header_hash, metadata_value, signature, data };
+                Signed::Tentative(channel, Box::new(block))
+            }
+        }))
     }
+
+    /// A decided block keeps the signature that was made before the decision, if there is one.
+    fn signature(&self, SigningJob { block, channel, finality }: &SigningJob) -> Result<MetadataSignature, Fault> {
+        let made = match finality {
+            Finality::Decided => {
+                channel.served.tentative().signature(block.header.number, &block.header_hash, &block.metadata_value)
+            }
+            Finality::Tentative(_) => None,
+        };
+        made.map_or_else(|| self.sign_block(channel, block), Ok)
+    }
+}
+
+/// The encoded block with this node's signature alone.
+fn assemble(block: CutBlock, signature: MetadataSignature) -> Bytes {
+    let metadata = block_metadata(block.last_config, ordered_by(block.ordered_by.0), vec![signature]);
+    let data = BlockData { data: block.data };
+    Block { header: Some(block.header), data: Some(data), metadata: Some(metadata) }.encode_to_vec().into()
 }
 
 /// Signs and stores until the job queue is closed. A block that cannot be signed or stored is a fault of this node: its
 /// ledger must not have a hole, so the node stops.
 pub async fn run(jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool: WorkPool, faults: Faults) {
-    let mut signed = ReceiverStream::new(jobs)
-        .map(|job| {
-            let (signer, pool) = (signer.clone(), pool.clone());
-            async move { pool.run(move || Stage::SignBlock.within(|| signer.finish(job))).await }
-        })
-        .buffered(BLOCKS_SIGNING_MAX);
+    let mut signed =
+        ReceiverStream::new(jobs).map(|job| signer.clone().finish_in(pool.clone(), job)).buffered(BLOCKS_SIGNING_MAX);
     while let Some(signed) = signed.next().await {
-        let stored = match signed {
-            Some(Ok(signed)) => signed.keep().map_err(Fault::Ledger),
-            Some(Err(fault)) => Err(fault),
-            None => Err(Fault::Signing("a signing thread panicked".to_owned())),
-        };
-        if let Err(fault) = stored {
+        if let Err(fault) = signed.and_then(|signed| signed.keep().map_err(Fault::Ledger)) {
             return faults.report(fault);
         }
     }
+}
+
+enum Attempt {
+    Signed(Signed),
+    /// The token has failed.
+    Again(SigningJob),
 }
 
 /// A block with our signature.
@@ -158,3 +194,6 @@ impl Signed {
 }
 
 const NONCE_BYTES: usize = 24;
+
+/// Between attempts. They cost little, because a token that has failed is not called.
+const TOKEN_PAUSE: Duration = Duration::from_millis(200);

@@ -45,7 +45,8 @@ impl NodeKeyring {
     /// frontends.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
-        let pinned = |key: PublicKey| PinnedKey::new(move |message, signature| key.verify(message, signature).is_ok());
+        let pinned =
+            |key: PublicKey| PinnedKey::new(move |message, signature| key.verifies_statement(message, signature));
         Self {
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(pinned).collect())),
             levels: Levels::new(group, pins),

@@ -9,6 +9,7 @@ use blockcutter::{Command, Level};
 use bytes::Bytes;
 use fabric_channel::PublicKey;
 use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::identity::token::TokenError;
 use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
@@ -26,19 +27,21 @@ pub(crate) struct LevelNotice {
 }
 
 impl LevelNotice {
-    /// The notice of a member whose operator has configured `set`, and that has inherited `inherited`.
+    /// The notice of a member whose operator has configured `set`, and that has inherited `inherited`. A token
+    /// blocks the thread.
     pub(crate) fn inheriting(
         group: GroupId,
         me: ReplicaId,
         (set, inherited): (Level, Level),
         pinned: &SigningKey,
-    ) -> Self {
-        Self { inherited, ..Self::sign(group, me, set.max(inherited), pinned) }
+    ) -> Result<Self, TokenError> {
+        Ok(Self { inherited, ..Self::sign(group, me, set.max(inherited), pinned)? })
     }
 
-    fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Self {
-        let consents = raised_up_to(consented).map(|level| pinned.sign(&level.consent(group, me)).into()).collect();
-        Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST }
+    fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Result<Self, TokenError> {
+        let consent = |level: Level| pinned.try_sign(&level.consent(group, me)).map(Bytes::from);
+        let consents = raised_up_to(consented).map(consent).collect::<Result<_, _>>()?;
+        Ok(Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST })
     }
 
     /// The last level that it consents to.
@@ -181,7 +184,7 @@ mod tests {
         let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
         let levels = Levels::new(GROUP, pins);
         let record = |member, group, level, key: u16| {
-            let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]);
+            let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]).unwrap();
             levels.record(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
             levels.raise(Level::FIRST)
         };
@@ -211,7 +214,8 @@ mod tests {
 
     #[test]
     fn a_notice_of_a_later_release_is_read_as_far_as_it_is_known() {
-        let later = LevelNotice { highest: Level(9), ..LevelNotice::sign(GROUP, ReplicaId(0), Level(5), &pinned().0) };
+        let later =
+            LevelNotice { highest: Level(9), ..LevelNotice::sign(GROUP, ReplicaId(0), Level(5), &pinned().0).unwrap() };
         let read = LevelNotice::decode([&later.encode()[..], b"more"].concat().into()).unwrap();
         assert_eq!((read.highest, read.consented()), (Level(9), Level::HIGHEST));
         assert!((0..20).all(|length| LevelNotice::decode(later.encode().slice(..length)).is_err()));

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use crate::channels::participation::ChannelStatus;
+use crate::operations::status::token::TokenReport;
 use crate::operations::status::{GroupReport, OrderingReport};
 
 /// A failed health check.
@@ -25,7 +26,7 @@ pub struct FailedCheck {
 /// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
-    /// Which part: `disk`, `group ...` or `channel ...`.
+    /// Which part: `disk`, `token ...`, `group ...` or `channel ...`.
     pub component: String,
     /// Is it ready?
     pub ready: bool,
@@ -72,7 +73,9 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
         .collect();
     let channels =
         names.into_iter().map(|name| Component::new(format!("channel {name}"), channel_reasons(snapshot, name)));
-    [disk].into_iter().chain(groups).chain(channels).collect()
+    let token = TokenReport::find_in(&snapshot.node.client_side)
+        .map(|token| Component::new(format!("token {}", token.label), token.failure.into_iter().collect()));
+    [disk].into_iter().chain(token).chain(groups).chain(channels).collect()
 }
 
 /// The first digits of a group's id, which tell the groups of one node apart.

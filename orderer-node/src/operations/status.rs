@@ -11,6 +11,7 @@ mod levels;
 mod node_report;
 mod ordering;
 mod text;
+pub(crate) mod token;
 
 use std::sync::Arc;
 
@@ -53,6 +54,9 @@ impl NodeStatus {
         let ended: Vec<_> = self.registrar.hosting().list_ended().iter().map(ToString::to_string).collect();
         let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
         let mut client_side = StatusReport::of(&self.channels, &self.counters);
+        if let Some(key) = self.registrar.hosting().identity().key().token() {
+            token::TokenReport::add_to(&mut client_side, key);
+        }
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
         let (working, resting) = (working.into_iter(), resting.into_iter());

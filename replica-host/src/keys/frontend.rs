@@ -5,8 +5,8 @@
 //! certificate. Nodes show each other this credential, so a third party must be able to verify it.
 
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey,
-    VerificationAlgorithm,
+    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P521_SHA512_ASN1, ED25519, Ed25519KeyPair, KeyPair as _,
+    RSA_PSS_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
 };
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -88,7 +88,7 @@ pub enum KeyError {
     /// The credential's certificate does not parse.
     #[error("the credential's certificate is malformed")]
     Certificate,
-    /// The certificate's key is neither ECDSA (P-256, P-384) nor Ed25519.
+    /// The certificate's key is not ECDSA (P-256, P-384, P-521), Ed25519 or RSA.
     #[error("the credential's certificate has a key of a kind that is not supported")]
     KeyKind,
     /// The certificate's key did not sign this.
@@ -164,18 +164,23 @@ fn algorithm_of(spki: &SubjectPublicKeyInfo<'_>) -> Result<&'static dyn Verifica
     if algorithm.algorithm == oid_registry::OID_SIG_ED25519 {
         return Ok(&ED25519);
     }
+    if algorithm.algorithm == oid_registry::OID_PKCS1_RSAENCRYPTION {
+        return Ok(&RSA_PSS_2048_8192_SHA256);
+    }
     if algorithm.algorithm != oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY {
         return Err(KeyError::KeyKind);
     }
     match algorithm.parameters.as_ref().and_then(|curve| curve.as_oid().ok()) {
         Some(curve) if curve == oid_registry::OID_EC_P256 => Ok(&ECDSA_P256_SHA256_ASN1),
         Some(curve) if curve == oid_registry::OID_NIST_EC_P384 => Ok(&ECDSA_P384_SHA384_ASN1),
+        Some(curve) if curve == oid_registry::OID_NIST_EC_P521 => Ok(&ECDSA_P521_SHA512_ASN1),
         _ => Err(KeyError::KeyKind),
     }
 }
 
 const CERTIFICATE_BYTES_MAX: usize = 16 << 10;
-const SIGNATURE_BYTES_MAX: usize = 256;
+/// That of the largest RSA key, of 8192 bits.
+const SIGNATURE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -202,11 +207,18 @@ mod tests {
     #[test]
     fn a_credential_verifies_in_its_group_and_survives_its_bytes() {
         let frontend = FrontendKey::generate().unwrap().id();
-        for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {
+        for algorithm in [
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+            &rcgen::PKCS_ECDSA_P384_SHA384,
+            &rcgen::PKCS_ECDSA_P521_SHA512,
+            &rcgen::PKCS_ED25519,
+            &rcgen::PKCS_RSA_SHA256,
+        ] {
             let credential = Credential::issue(GROUP, frontend, &identity(algorithm)).unwrap();
             let copy = read_back(&credential);
             assert_eq!(copy, credential);
             copy.verify(GROUP).unwrap();
+            assert!(matches!(copy.verify(GroupId([8; 32])), Err(KeyError::Signature)));
         }
     }
 

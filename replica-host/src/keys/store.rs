@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use mod_smart::ReplicaId;
 use mod_smart::codec::{Reader, Writer};
 
 use crate::disk::{DirDisk, Disk as _, DiskError};
 use crate::keys::VoteKeys;
-use crate::keys::{BindError, VoteBinding};
+use crate::keys::{BindError, VoteBinding, VotePublicKey};
 
 /// The file of one ordering group.
 #[derive(Debug)]
@@ -31,21 +32,16 @@ impl VoteKeyStore {
     /// Gives the keyring what is kept in the folder of its group.
     pub(crate) fn open(group: &Path, keyring: Arc<VoteKeys>) -> Result<Self, DiskError> {
         let folder = group.join(FOLDER);
-        let disk = DirDisk::open(&folder)?;
-        if disk.list()?.iter().any(|name| name == FILE) {
-            let file = disk.open(FILE)?;
-            let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
-            file.read_at(0, &mut bytes)?;
-            let mut reader = Reader::new(bytes.into());
-            while let Ok(binding) = VoteBinding::decode(&mut reader) {
-                match keyring.bind(&binding) {
-                    Ok(()) | Err(BindError::Conflict(_)) => {}
-                    Err(error) => tracing::warn!(folder = %folder.display(), %error, "a stored vote key is damaged"),
-                }
+        for binding in read(&folder)? {
+            match keyring.bind(&binding) {
+                Ok(()) | Err(BindError::Conflict(_)) => {}
+                Err(error) => tracing::warn!(folder = %folder.display(), %error, "a stored vote key is damaged"),
             }
         }
-        // Written once more in every run: what was read may not have reached the disk.
-        Ok(Self { folder, keyring, stored: AtomicUsize::new(0), writing: Mutex::default() })
+        // Written at once in every run: what was read may not have reached the disk, and the replica's own binding
+        // must be there for the next start even if no other member is ever heard.
+        let store = Self { folder, keyring, stored: AtomicUsize::new(0), writing: Mutex::default() };
+        store.write().map(|()| store)
     }
 
     /// Makes what the keyring knows durable. Costs nothing if it is. False if the node is stopping.
@@ -66,12 +62,38 @@ impl VoteKeyStore {
         if self.is_kept() {
             return Ok(());
         }
-        let (bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
+        let (mut bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
+        // The first release stops reading at a long one.
+        bindings.sort_by_key(VoteBinding::is_long);
         bindings.iter().for_each(|binding| binding.encode(&mut writer));
         DirDisk::open(&self.folder)?.replace(FILE, NEW, &writer.finish())?;
         self.stored.store(bindings.len(), Ordering::Release);
         Ok(())
     }
+}
+
+/// The vote keys that a replica has bound before, according to the folder of its group. A replica that binds another
+/// one counts as faulty for the rest of the group's life, so it should compare them first. Blocks the thread.
+///
+/// # Errors
+/// The folder cannot be read.
+pub fn stored_vote_keys(group: &Path, keyring: &VoteKeys, replica: ReplicaId) -> Result<Vec<VotePublicKey>, DiskError> {
+    let folder = group.join(FOLDER);
+    let stored = if folder.exists() { read(&folder)? } else { Vec::new() };
+    let own = stored.into_iter().filter(|binding| binding.replica == replica && keyring.verifies(binding));
+    Ok(own.map(|binding| binding.vote_key).collect())
+}
+
+fn read(folder: &Path) -> Result<Vec<VoteBinding>, DiskError> {
+    let disk = DirDisk::open(folder)?;
+    if !disk.list()?.iter().any(|name| name == FILE) {
+        return Ok(Vec::new());
+    }
+    let file = disk.open(FILE)?;
+    let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
+    file.read_at(0, &mut bytes)?;
+    let mut reader = Reader::new(bytes.into());
+    Ok(std::iter::from_fn(|| VoteBinding::decode(&mut reader).ok()).collect())
 }
 
 const FOLDER: &str = "vote-keys";

@@ -24,13 +24,24 @@ pub struct VoteKey {
 pub struct VotePublicKey(pub [u8; 32]);
 
 impl VoteKey {
+    /// The label of the secret that a vote key is made from.
+    pub const LABEL: &[u8] = b"orderer-node vote key 1";
+
     /// Derives the vote key from `pinned`, the key by which the group's configuration knows this replica.
     ///
     /// # Panics
     /// The system has no memory left.
     #[must_use]
     pub fn derive(pinned: &impl MemberKey) -> Self {
-        let seed = pinned.derive_secret(DOMAIN);
+        Self::from_secret(pinned.derive_secret(Self::LABEL))
+    }
+
+    /// The same from the pinned key's secret under [`Self::LABEL`].
+    ///
+    /// # Panics
+    /// The system has no memory left.
+    #[must_use]
+    pub fn from_secret(seed: [u8; 32]) -> Self {
         let pair = Ed25519KeyPair::from_seed_unchecked(&seed).expect("any 32 bytes are an Ed25519 seed");
         let mut public = VotePublicKey([0; 32]);
         public.0.copy_from_slice(pair.public_key().as_ref());
@@ -70,5 +81,3 @@ impl fmt::Debug for VotePublicKey {
         write!(f, "VotePublicKey({self})")
     }
 }
-
-const DOMAIN: &[u8] = b"orderer-node vote key 1";

@@ -49,6 +49,25 @@ impl VoteBinding {
         Self { group, replica, vote_key, signature }
     }
 
+    /// The same with a pinned key that may fail to sign.
+    ///
+    /// # Errors
+    /// That of `sign`.
+    pub fn try_sign<E>(
+        group: GroupId,
+        replica: ReplicaId,
+        vote_key: &VoteKey,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<Self, E> {
+        let vote_key = vote_key.public();
+        Ok(Self { group, replica, vote_key, signature: sign(&preimage(group, replica, vote_key))?.into() })
+    }
+
+    /// Is it too long for the first release to decode? Only RSA signatures are.
+    pub(crate) const fn is_long(&self) -> bool {
+        self.signature.len() > SHORT_SIGNATURE_BYTES_MAX
+    }
+
     /// Verifies that the pinned key of `replica` signed this for `group`.
     ///
     /// # Errors
@@ -97,8 +116,11 @@ fn preimage(group: GroupId, replica: ReplicaId, vote_key: VotePublicKey) -> Vec<
     preimage
 }
 
-/// Longer than any signature of a supported kind of pinned key.
-const SIGNATURE_BYTES_MAX: usize = 160;
+/// That of the largest RSA key, of 8192 bits.
+const SIGNATURE_BYTES_MAX: usize = 1024;
+
+/// The bound of the first release.
+const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -143,6 +165,6 @@ mod tests {
         let mut writer = Writer::default();
         writer.raw(&[0; 66]);
         writer.bytes(&[0; SIGNATURE_BYTES_MAX + 1]);
-        assert_eq!(VoteBinding::decode(&mut Reader::new(writer.finish())), Err(CodecError::Count(161)));
+        assert_eq!(VoteBinding::decode(&mut Reader::new(writer.finish())), Err(CodecError::Count(1025)));
     }
 }

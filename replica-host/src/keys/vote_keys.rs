@@ -101,6 +101,12 @@ impl VoteKeys {
         verdict
     }
 
+    /// Has the pinned key of its replica signed this binding?
+    pub(crate) fn verifies(&self, binding: &VoteBinding) -> bool {
+        let pinned = self.pins.get(binding.replica.index());
+        pinned.is_some_and(|pinned| binding.verify(self.group, binding.replica, pinned).is_ok())
+    }
+
     /// The binding of this replica, if it is known.
     #[must_use]
     pub fn binding(&self, replica: ReplicaId) -> Option<VoteBinding> {

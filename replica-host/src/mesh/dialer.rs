@@ -162,6 +162,9 @@ async fn write_frames<W: AsyncWrite + Unpin>(
 ) -> LinkEnd {
     let mut gossip =
         Gossip::new(Arc::clone(&shared.keyring), Arc::clone(&shared.announcements), [shared.me, peer.replica]);
+    if notices.is_none() {
+        gossip.stop_notices();
+    }
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

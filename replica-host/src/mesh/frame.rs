@@ -104,7 +104,9 @@ impl MeshFrame {
                 writer.raw(&group.0);
                 credential.encode(writer);
             }),
-            Self::Binding(binding) => encoded(BINDING, |writer| binding.encode(writer)),
+            Self::Binding(binding) => {
+                encoded(if binding.is_long() { LONG_BINDING } else { BINDING }, |writer| binding.encode(writer))
+            }
             Self::Ping => encode_frame(PING, &[]),
             Self::Pong => encode_frame(PONG, &[]),
         }
@@ -127,6 +129,7 @@ impl MeshFrame {
                 Self::Introduce { group, credential: Credential::decode(&mut reader)? }
             }
             BINDING => Self::Binding(VoteBinding::decode(&mut reader)?),
+            LONG_BINDING => return Ok(Self::Binding(VoteBinding::decode(&mut reader)?)),
             PING => Self::Ping,
             PONG => Self::Pong,
             kind => return Err(MeshFrameError::Kind(kind)),
@@ -182,6 +185,9 @@ const INTRODUCE: u8 = 4;
 const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
+
+/// A binding with an RSA signature. It is a notice, because a node that cannot decode a binding closes the link.
+pub(super) const LONG_BINDING: u8 = u8::MAX;
 
 const REASON_BYTES_MAX: usize = 1024;
 

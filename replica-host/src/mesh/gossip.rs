@@ -29,6 +29,7 @@ pub(super) struct Gossip {
     frontends: BTreeSet<FrontendId>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
+    takes_notices: bool,
 }
 
 impl Gossip {
@@ -45,7 +46,13 @@ impl Gossip {
             frontends: BTreeSet::new(),
             ends,
             vote_keys: BTreeSet::new(),
+            takes_notices: true,
         }
+    }
+
+    /// For a peer of the first release, which gets no long bindings.
+    pub(super) const fn stop_notices(&mut self) {
+        self.takes_notices = false;
     }
 
     /// Waits until there may be something to send, which is so at first. Cancel-safe.
@@ -66,6 +73,7 @@ impl Gossip {
         }
         let mut new = self.keyring.bindings();
         new.retain(|it| self.vote_keys.insert((it.replica, it.vote_key.0)) && !self.ends.contains(&it.replica));
+        new.retain(|binding| self.takes_notices || !binding.is_long());
         new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
     }
 
@@ -95,8 +103,32 @@ mod tests {
 
     use super::*;
     use crate::keys::frontend::{Credential, FrontendKey};
+    use crate::keys::{PinnedKey, VoteBinding, VoteKey};
+    use crate::net::framing::{FIRST_NOTICE, Frame};
 
     const GROUP: GroupId = GroupId([7; 32]);
+
+    #[test]
+    fn a_binding_that_the_first_release_cannot_decode_is_passed_on_only_as_a_notice() {
+        let keyring = Arc::new(VoteKeys::new(GROUP, vec![PinnedKey::new(|_, _| true); 4]));
+        let bind = |replica, bytes| {
+            let sign = |_: &[u8]| Ok::<_, ()>(vec![7; bytes]);
+            let binding = VoteBinding::try_sign(GROUP, ReplicaId(replica), &VoteKey::from_secret([1; 32]), sign);
+            binding.inspect(|binding| keyring.bind(binding).unwrap()).unwrap()
+        };
+        let (short, long) = (bind(2, 160), bind(3, 1024));
+        let gossip = || Gossip::new(keyring.clone(), Arc::new(Introductions::default()), [ReplicaId(0), ReplicaId(1)]);
+        let read = |bytes: Bytes| {
+            let frame = Frame { kind: bytes[4], payload: bytes.slice(5..) };
+            (frame.kind >= FIRST_NOTICE, MeshFrame::decode(frame).unwrap())
+        };
+        let told = |mut gossip: Gossip| gossip.news().into_iter().map(read).collect::<Vec<_>>();
+        let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
+        assert_eq!(told(gossip()), both);
+        let mut old = gossip();
+        old.stop_notices();
+        assert_eq!(told(old), both[..1]);
+    }
 
     /// Nodes of earlier versions object to a second one.
     #[test]

@@ -134,7 +134,7 @@ where
 }
 
 async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Result<Next, LinkEnd> {
-    if frame.kind >= FIRST_NOTICE {
+    if frame.kind >= FIRST_NOTICE && frame.kind != super::frame::LONG_BINDING {
         return on_notice(shared, peer, frame).await;
     }
     let decoded = MeshFrame::decode(frame).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;

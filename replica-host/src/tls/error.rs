@@ -30,8 +30,8 @@ pub enum TlsError {
     /// A certificate authority that cannot be trusted because it does not parse.
     #[error("unusable certificate authority: {0}")]
     Authority(String),
-    /// The private key is neither ECDSA (P-256, P-384) nor Ed25519.
-    #[error("a private key of a kind that cannot sign here: ECDSA P-256 or P-384, or Ed25519, is needed")]
+    /// The private key is of a kind that signs only handshakes.
+    #[error("a private key of a kind that cannot sign here: ECDSA, Ed25519 or RSA is needed")]
     KeyKind,
     /// An address without a host or port.
     #[error("{0:?} is not an address of the form host:port")]

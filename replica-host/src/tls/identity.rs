@@ -1,15 +1,15 @@
-//! Loads a TLS identity from PEM.
+//! Loads the certificate chain and the private key that a TLS endpoint presents.
 //!
 //! An error names the file and what is wrong with it: these are the mistakes an operator makes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use input_files::credentials;
 use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::sign::{CertifiedKey, SigningKey};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::CertificateDer;
 
 use crate::tls::{Spki, TlsError};
 
@@ -25,7 +25,7 @@ enum Origin {
 }
 
 impl TlsIdentity {
-    /// Reads a chain (leaf first) and a private key (PKCS#8, SEC1 or PKCS#1) from PEM files.
+    /// Reads a chain in any order and a private key (PKCS#8, SEC1 or PKCS#1) from files in PEM or DER.
     ///
     /// # Errors
     /// A file that cannot be read, holds no such thing, or a key that is not the certificate's.
@@ -43,15 +43,23 @@ impl TlsIdentity {
     }
 
     fn parse(chain: &[u8], chain_origin: &Origin, key: &[u8], key_origin: &Origin) -> Result<Self, TlsError> {
-        let chain = certificates_in(chain, chain_origin)?;
-        let key =
-            PrivateKeyDer::from_pem_slice(key).map_err(|e| key_origin.wrong(format!("no PEM private key: {e}")))?;
-        let signing = any_supported_type(&key).map_err(|e| key_origin.wrong(e.to_string()))?;
-        let identity = CertifiedKey::new(chain, signing);
-        identity.keys_match().map_err(|e| {
-            key_origin.wrong(format!("the private key does not belong to the certificate in {chain_origin}: {e}"))
+        let mut chain = certificates_in(chain, chain_origin)?;
+        let keys = credentials::private_keys(key).map_err(|error| key_origin.wrong(error.to_string()))?;
+        let usable: Vec<_> = keys.iter().filter_map(|key| any_supported_type(key).ok()).collect();
+        if usable.is_empty() {
+            return Err(key_origin.wrong(UNSUPPORTED_KEY.to_owned()));
+        }
+        let with_key = |(at, certificate)| {
+            let spki = Spki::of_certificate(certificate).ok()?;
+            let is_its = |key: &&Arc<dyn SigningKey>| key.public_key().is_some_and(|it| it[..] == spki.der()[..]);
+            Some((at, Arc::clone(usable.iter().find(is_its)?)))
+        };
+        let (leaf, key) = chain.iter().enumerate().find_map(with_key).ok_or_else(|| {
+            key_origin.wrong(format!("the private key does not belong to the certificate in {chain_origin}"))
         })?;
-        Ok(Self(Arc::new(identity)))
+        // Peers take the rest in any order.
+        chain[..=leaf].rotate_right(1);
+        Ok(Self(Arc::new(CertifiedKey::new(chain, key))))
     }
 
     /// The certificates, leaf first.
@@ -74,7 +82,8 @@ impl TlsIdentity {
         Spki::of_certificate(self.certificate())
     }
 
-    /// Signs a message with the private key: ECDSA with the hash that fits the curve, or Ed25519.
+    /// Signs a message with the private key: ECDSA with the hash that fits the curve, Ed25519, or RSA-PSS with
+    /// SHA-256.
     ///
     /// # Errors
     /// The key is of another kind.
@@ -113,7 +122,7 @@ impl std::fmt::Display for Origin {
     }
 }
 
-/// Reads every certificate of a PEM file.
+/// Reads every certificate of a file.
 ///
 /// # Errors
 /// The file cannot be read, or holds no certificate.
@@ -121,7 +130,7 @@ pub fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tl
     certificates_in(&read(path)?, &Origin::File(path.into()))
 }
 
-/// Reads every certificate of PEM text in memory.
+/// Reads every certificate in the bytes of a file.
 ///
 /// # Errors
 /// There is none, or it is damaged.
@@ -130,12 +139,7 @@ pub fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Tl
 }
 
 fn certificates_in(pem: &[u8], origin: &Origin) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<_, _>>()
-        .map_err(|e| origin.wrong(format!("damaged PEM: {e}")))?;
-    if certificates.is_empty() {
-        return Err(origin.wrong("no PEM certificate in it".to_owned()));
-    }
+    let certificates = credentials::certificates(pem).map_err(|error| origin.wrong(error.to_string()))?;
     for certificate in &certificates {
         Spki::of_certificate(certificate).map_err(|e| origin.wrong(e.to_string()))?;
     }
@@ -143,15 +147,25 @@ fn certificates_in(pem: &[u8], origin: &Origin) -> Result<Vec<CertificateDer<'st
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|source| TlsError::Unreadable { path: path.into(), source })
+    input_files::read(path).map_err(|error| TlsError::Unreadable { path: error.path, source: error.cause.into() })
 }
 
-const SIGNATURE_SCHEMES: [SignatureScheme; 3] =
-    [SignatureScheme::ECDSA_NISTP256_SHA256, SignatureScheme::ECDSA_NISTP384_SHA384, SignatureScheme::ED25519];
+const SIGNATURE_SCHEMES: [SignatureScheme; 5] = [
+    SignatureScheme::ECDSA_NISTP256_SHA256,
+    SignatureScheme::ECDSA_NISTP384_SHA384,
+    SignatureScheme::ECDSA_NISTP521_SHA512,
+    SignatureScheme::ED25519,
+    SignatureScheme::RSA_PSS_SHA256,
+];
+
+const UNSUPPORTED_KEY: &str =
+    "the private key is not ECDSA on P-256, P-384 or P-521, nor Ed25519, nor RSA of 2048 to 8192 bits";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use rustls_pki_types::pem::PemObject as _;
+
     use super::*;
 
     fn pem_pair() -> (String, String) {
@@ -165,6 +179,19 @@ mod tests {
         let identity = TlsIdentity::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
         assert_eq!(identity.chain().len(), 1);
         assert!(!identity.sign(b"message").unwrap().is_empty());
+    }
+
+    #[test]
+    fn the_certificate_of_the_key_comes_first_wherever_it_is_in_the_file() {
+        let ((certificate, key), (other, other_key)) = (pem_pair(), pem_pair());
+        let expected = parse_certificates(format!("{certificate}{other}").as_bytes()).unwrap();
+        let all = format!("\u{feff}subject=other\n{other}{key}{certificate}").replace('\n', "\r\n");
+        let wide: Vec<u8> = all.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let der = ([&expected[1][..], &expected[0]].concat(), pem::parse(&key).unwrap().into_contents());
+        for (chain, key) in [(all.as_bytes(), all.as_bytes()), (&wide, &wide), (&der.0, &der.1)] {
+            assert_eq!(TlsIdentity::from_pem(chain, key).unwrap().chain(), expected);
+        }
+        TlsIdentity::from_pem(certificate.as_bytes(), (other_key + &key).as_bytes()).unwrap();
     }
 
     #[test]
@@ -193,10 +220,11 @@ mod tests {
             std::fs::write(&key_path, key).unwrap();
             TlsIdentity::load(&cert_path, &key_path).unwrap_err().to_string()
         };
-        assert!(error(&key, &key).contains("server.crt: no PEM certificate in it"));
-        assert!(error(&certificate, &certificate).contains("server.key: no PEM private key"));
+        assert!(error(&key, &key).contains("server.crt: no certificate in PEM or DER"));
+        assert!(error(&certificate, &certificate).contains("server.key: no private key in PEM or DER"));
         assert!(error(&certificate, &pem_pair().1).contains("does not belong to the certificate in"));
-        assert!(error(&certificate[..certificate.len() - 30], &key).contains("server.crt: damaged PEM"));
+        assert!(error(&certificate[..certificate.len() - 60], &key).contains("server.crt: the PEM block"));
+        assert!(error(&certificate, &key.replace("PRIVATE", "ENCRYPTED PRIVATE")).contains("key is encrypted"));
         let missing = TlsIdentity::load(&dir.path().join("none.crt"), &key_path).unwrap_err().to_string();
         assert!(missing.contains("none.crt"), "{missing}");
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::TlsError;
 
@@ -23,8 +24,14 @@ impl Spki {
     /// # Errors
     /// The certificate does not parse.
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
-        let parsed = ParsedCertificate::try_from(certificate).map_err(TlsError::Certificate)?;
-        Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info())))
+        match ParsedCertificate::try_from(certificate) {
+            Ok(parsed) => Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info()))),
+            // That parser also validates: it refuses version 1, for example, which OpenSSL makes by default.
+            Err(error) => match X509Certificate::from_der(certificate) {
+                Ok(([], parsed)) => Ok(Self(Bytes::copy_from_slice(parsed.public_key().raw))),
+                _ => Err(TlsError::Certificate(error)),
+            },
+        }
     }
 
     /// The DER bytes.

@@ -7,7 +7,7 @@
 //! decides what they may do.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -16,7 +16,9 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::{CertificateDer, UnixTime};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use crate::log::pace::LogPace;
 use crate::tls::{Spki, TlsError, presented, provider};
 
 /// Which client certificates are good when the operator demands one.
@@ -26,6 +28,25 @@ pub struct TrustedClients {
     source: Option<Source>,
     /// A certificate that was valid this long ago is accepted.
     time_shift: Duration,
+    rules: ChainRules,
+    refusals: LogPace,
+}
+
+/// Makes the verifier of chains to these authorities.
+pub type ChainRules = fn(&[CertificateDer<'static>]) -> Arc<dyn ChainVerifier>;
+
+/// Verifies that a client's certificate leads to one of some authorities.
+pub trait ChainVerifier: std::fmt::Debug + Send + Sync {
+    /// Verifies a certificate that was presented with these intermediates.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error>;
 }
 
 /// Configurations that change while the listener runs, and name what it trusts.
@@ -50,7 +71,9 @@ pub struct Trust {
 #[derive(Debug)]
 struct Trusted {
     revision: u64,
-    chains: Option<Arc<dyn ClientCertVerifier>>,
+    authorities: Vec<CertificateDer<'static>>,
+    /// Made for the first handshake, when the rules are known.
+    chains: OnceLock<Arc<dyn ChainVerifier>>,
     pins: BTreeSet<Spki>,
 }
 
@@ -69,8 +92,8 @@ impl TrustedClients {
     /// # Errors
     /// An authority that does not parse.
     pub fn new(authorities: &[CertificateDer<'static>], pins: Vec<Spki>) -> Result<Self, TlsError> {
-        let trusted = Trusted::new(0, roots(authorities)?, pins.into_iter().collect())?;
-        Ok(Self { current: ArcSwap::from_pointee(trusted), source: None, time_shift: Duration::ZERO })
+        check(authorities)?;
+        Ok(Self::of(Trusted::new(0, authorities.to_vec(), pins.into_iter().collect()), None))
     }
 
     /// Trusts certificates that chain to one of `authorities`, and whatever `source` names at the time.
@@ -78,10 +101,21 @@ impl TrustedClients {
     /// # Errors
     /// An authority of the operator does not parse. One of the source that does not parse is logged and skipped.
     pub fn following(source: impl TrustSource, authorities: Vec<CertificateDer<'static>>) -> Result<Self, TlsError> {
-        roots(&authorities)?;
+        check(&authorities)?;
         let source = Source { configurations: Box::new(source), authorities, change: Mutex::new(()) };
-        let trusted = source.trusted()?;
-        Ok(Self { current: ArcSwap::from_pointee(trusted), source: Some(source), time_shift: Duration::ZERO })
+        Ok(Self::of(source.trusted(), Some(source)))
+    }
+
+    fn of(trusted: Trusted, source: Option<Source>) -> Self {
+        let current = ArcSwap::from_pointee(trusted);
+        Self { current, source, time_shift: Duration::ZERO, rules: WebPki::of, refusals: LogPace::default() }
+    }
+
+    /// Verifies chains by the application's rules instead of those of the Web PKI.
+    #[must_use]
+    pub fn verifying_with(mut self, rules: ChainRules) -> Self {
+        self.rules = rules;
+        self
     }
 
     /// Also accepts certificates that were valid this long ago, so that clients with expired ones can still connect to
@@ -103,15 +137,24 @@ impl TrustedClients {
         if trusted.pins.contains(&presented(end_entity)?) {
             return Ok(ClientCertVerified::assertion());
         }
-        match &trusted.chains {
-            Some(chains) => chains.verify_client_cert(end_entity, intermediates, now).or_else(|error| {
-                let before = Duration::from_secs(now.as_secs()).saturating_sub(self.time_shift);
-                let is_shifted = !self.time_shift.is_zero();
-                let again = || chains.verify_client_cert(end_entity, intermediates, UnixTime::since_unix_epoch(before));
-                if is_shifted { again() } else { Err(error) }
-            }),
-            None => Err(CertificateError::UnknownIssuer.into()),
-        }
+        let chains = trusted.chains.get_or_init(|| (self.rules)(&trusted.authorities));
+        let verified = chains.verify(end_entity, intermediates, now).or_else(|error| {
+            let before = Duration::from_secs(now.as_secs()).saturating_sub(self.time_shift);
+            let again = || chains.verify(end_entity, intermediates, UnixTime::since_unix_epoch(before));
+            if self.time_shift.is_zero() { Err(error) } else { again() }
+        });
+        verified.map(|()| ClientCertVerified::assertion()).inspect_err(|error| self.log_refusal(end_entity, error))
+    }
+
+    /// The client learns no more than an alert, so the operator must find the reason here.
+    fn log_refusal(&self, certificate: &CertificateDer<'_>, error: &rustls::Error) {
+        let Some(held_back) = self.refusals.due() else { return };
+        let names = X509Certificate::from_der(certificate).map(|(_, parsed)| {
+            [parsed.subject(), parsed.issuer()]
+                .map(|name| name.to_string().chars().filter(|it| !it.is_control()).take(NAME_CHARS_MAX).collect())
+        });
+        let [subject, issuer]: [String; 2] = names.unwrap_or_default();
+        tracing::warn!(subject, issuer, held_back, "the TLS certificate of a client is refused: {error}");
     }
 
     fn current(&self) -> Arc<Trusted> {
@@ -125,31 +168,24 @@ impl TrustedClients {
         if trusted.revision == source.configurations.revision() {
             return trusted;
         }
-        match source.trusted() {
-            Ok(next) => {
-                let next = Arc::new(next);
-                self.current.store(Arc::clone(&next));
-                next
-            }
-            Err(error) => {
-                // Nothing that was checked before can fail now.
-                tracing::error!("the certificate authorities of clients stay as they were: {error}");
-                trusted
-            }
-        }
+        let next = Arc::new(source.trusted());
+        self.current.store(Arc::clone(&next));
+        next
     }
 }
 
 impl Source {
-    fn trusted(&self) -> Result<Trusted, TlsError> {
+    fn trusted(&self) -> Trusted {
         // Read first: a change that comes meanwhile is looked at with the next handshake.
         let revision = self.configurations.revision();
-        let mut roots = roots(&self.authorities)?;
+        let mut roots = self.authorities.clone();
         let Trust { authorities, pins } = self.configurations.trust();
         let mut seen = BTreeSet::new();
         for (origin, authority) in authorities.into_iter().filter(|(_, authority)| seen.insert(authority.clone())) {
-            if let Err(error) = roots.add(CertificateDer::from(authority.to_vec())) {
-                tracing::warn!("{origin}: unusable TLS authority of an organization: {error}");
+            let authority = CertificateDer::from(authority.to_vec());
+            match Spki::of_certificate(&authority) {
+                Ok(_) => roots.push(authority),
+                Err(error) => tracing::warn!("{origin}: unusable TLS authority of an organization: {error}"),
             }
         }
         tracing::debug!("clients are trusted by {} certificate authorities and {} keys", roots.len(), pins.len());
@@ -158,21 +194,39 @@ impl Source {
 }
 
 impl Trusted {
-    fn new(revision: u64, roots: RootCertStore, pins: BTreeSet<Spki>) -> Result<Self, TlsError> {
-        let chains = if roots.is_empty() {
-            None
-        } else {
-            let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-            Some(builder.build().map_err(|error| TlsError::Authority(error.to_string()))?)
-        };
-        Ok(Self { revision, chains, pins })
+    const fn new(revision: u64, authorities: Vec<CertificateDer<'static>>, pins: BTreeSet<Spki>) -> Self {
+        Self { revision, authorities, chains: OnceLock::new(), pins }
     }
 }
 
-fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for authority in authorities {
-        roots.add(authority.clone()).map_err(|error| TlsError::Authority(error.to_string()))?;
+/// The verifier of rustls. `None` without a usable authority.
+#[derive(Debug)]
+struct WebPki(Option<Arc<dyn ClientCertVerifier>>);
+
+impl WebPki {
+    fn of(authorities: &[CertificateDer<'static>]) -> Arc<dyn ChainVerifier> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(authorities.iter().cloned());
+        Arc::new(Self(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build().ok()))
     }
-    Ok(roots)
 }
+
+impl ChainVerifier for WebPki {
+    fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let verifier = self.0.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+        verifier.verify_client_cert(end_entity, intermediates, now).map(drop)
+    }
+}
+
+fn check(authorities: &[CertificateDer<'static>]) -> Result<(), TlsError> {
+    let parses = |authority| Spki::of_certificate(authority).map(drop);
+    authorities.iter().try_for_each(parses).map_err(|error| TlsError::Authority(error.to_string()))
+}
+
+/// Of a name in the log, which anybody can choose.
+const NAME_CHARS_MAX: usize = 256;

@@ -10,7 +10,8 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::{ClientAuth, Spki, presented};
 
-/// The part of a certificate verifier that no policy changes: does the key sign this handshake?
+/// The part of a certificate verifier that no policy changes: does the key sign this handshake? Only the key is
+/// taken from the certificate, because the functions of rustls that take a certificate refuse those of version 1.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -19,8 +20,7 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            let algorithms = &self.provider.signature_verification_algorithms;
-            rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
+            verify_tls12_signature(&self.provider, message, &presented(certificate)?, signature)
         }
 
         fn verify_tls13_signature(
@@ -30,13 +30,29 @@ macro_rules! handshake_signatures {
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
             let algorithms = &self.provider.signature_verification_algorithms;
-            rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
+            let key = presented(certificate)?;
+            rustls::crypto::verify_tls13_signature_with_raw_key(message, &key.der()[..].into(), signature, algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
             self.provider.signature_verification_algorithms.supported_schemes()
         }
     };
+}
+
+/// In TLS 1.2 a scheme does not fix the curve, so it stands for several algorithms.
+fn verify_tls12_signature(
+    provider: &CryptoProvider,
+    message: &[u8],
+    key: &Spki,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, rustls::Error> {
+    let der = key.der()[..].into();
+    let key = webpki::RawPublicKeyEntity::try_from(&der).map_err(|_| CertificateError::BadEncoding)?;
+    let schemes = provider.signature_verification_algorithms.mapping.iter();
+    let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, algorithms)| *algorithms);
+    let is_signed = algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok());
+    if is_signed { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
 }
 
 #[derive(Debug)]

@@ -80,9 +80,9 @@ fn a_key_of_another_certificate_is_a_mismatch() {
 #[test]
 fn what_is_missing_is_named() {
     for (file, expected) in [
-        ("keystore/priv_sk", "keystore: no ECDSA P-256 private key in PEM in this folder"),
-        ("signcerts/o1.orderer.example.com-cert.pem", "signcerts: no certificate in PEM in this folder"),
-        ("cacerts/ca.orderer.example.com-cert.pem", "cacerts: no certificate in PEM in this folder"),
+        ("keystore/priv_sk", "keystore: no private key in PEM or DER in this folder"),
+        ("signcerts/o1.orderer.example.com-cert.pem", "signcerts: no certificate in PEM or DER in this folder"),
+        ("cacerts/ca.orderer.example.com-cert.pem", "cacerts: no certificate in PEM or DER in this folder"),
     ] {
         let copy = copy();
         fs::remove_file(copy.path().join(file)).unwrap();
@@ -177,4 +177,94 @@ fn an_expired_certificate_is_taken_and_known_to_have_expired() {
         let loaded = LocalMsp::load(dir.path(), "OrdererMSP").unwrap();
         assert_eq!(loaded.has_expired(), !is_good);
     }
+}
+
+/// An authority of this name, under another or under itself.
+fn authority(name: &str, above: Option<&Issuer>) -> (String, Issuer) {
+    let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let certificate = above.map_or_else(|| params.self_signed(&key), |above| params.signed_by(&key, above));
+    (certificate.unwrap().pem(), rcgen::Issuer::new(params, key))
+}
+
+type Issuer = rcgen::Issuer<'static, rcgen::KeyPair>;
+
+fn issue(issuer: &Issuer, key: &rcgen::KeyPair) -> String {
+    rcgen::CertificateParams::default().signed_by(key, issuer).unwrap().pem()
+}
+
+fn folder_of(authorities: impl AsRef<[u8]>, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let files = [("cacerts", authorities.as_ref()), ("signcerts", certificate.as_ref()), ("keystore", key.as_ref())];
+    for (folder, content) in files {
+        fs::create_dir(dir.path().join(folder)).unwrap();
+        fs::write(dir.path().join(folder).join("file"), content).unwrap();
+    }
+    dir
+}
+
+#[test]
+fn an_identity_has_a_key_on_any_curve_or_an_ed25519_key_but_no_rsa_key() {
+    let (root, issuer) = authority("root", None);
+    let folder = |algorithm| {
+        let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
+        folder_of(&root, issue(&issuer, &key), key.serialize_pem())
+    };
+    for algorithm in [&rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ECDSA_P521_SHA512, &rcgen::PKCS_ED25519] {
+        let msp = LocalMsp::load(folder(algorithm).path(), "OrdererMSP").unwrap();
+        let identity = msp.identity();
+        identity.certificate().public_key().verify(b"header", &identity.sign(b"header")).unwrap();
+        let foreign = folder(algorithm);
+        fs::write(foreign.path().join("cacerts/file"), authority("root", None).0).unwrap();
+        assert!(LocalMsp::load(foreign.path(), "OrdererMSP").is_err());
+    }
+    let error = LocalMsp::load(folder(&rcgen::PKCS_RSA_SHA256).path(), "OrdererMSP").unwrap_err();
+    assert!(matches!(error, KeyError::Invalid { source: InvalidIdentity::KeyAlgorithm, .. }), "{error}");
+}
+
+#[test]
+fn bundles_are_read_in_any_order_and_encoding() {
+    let (root, above) = authority("root", None);
+    let (middle, issuer) = authority("middle", Some(&above));
+    let key = rcgen::KeyPair::generate().unwrap();
+    let (own, secret) = (issue(&issuer, &key), key.serialize_pem());
+    let der = |pem: &str| match credentials::certificates(pem.as_bytes()) {
+        Ok(certificates) => certificates.iter().flat_map(|der| der.to_vec()).collect(),
+        Err(_) => key.serialize_der(),
+    };
+    let forms: [&dyn Fn(&str) -> Vec<u8>; 4] = [
+        &|pem| pem.into(),
+        &|pem| format!("\u{feff}Bag Attributes\n{pem}the end").replace('\n', "\r\n").into(),
+        &|pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        &der,
+    ];
+    for form in forms {
+        for (authorities, chain) in [([&root, &middle], [&own, &middle]), ([&middle, &root], [&middle, &own])] {
+            let both = |[first, second]: [&String; 2]| form(&format!("{first}{second}"));
+            let dir = folder_of(both(authorities), both(chain), form(&secret));
+            fs::write(dir.path().join("config.yaml"), form("NodeOUs: {Enable: true}")).unwrap();
+            let msp = LocalMsp::load(dir.path(), "OrdererMSP").unwrap();
+            assert!(msp.identity().key().is_key_of(&Certificate::from_pem(own.as_bytes()).unwrap()));
+        }
+    }
+}
+
+#[test]
+fn an_encrypted_key_and_a_damaged_certificate_are_refused_with_their_cause() {
+    let (root, issuer) = authority("root", None);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let (own, secret) = (issue(&issuer, &key), key.serialize_pem());
+    let error = refusal(folder_of(&root, &own, secret.replace("PRIVATE", "ENCRYPTED PRIVATE")).path());
+    assert!(error.contains("keystore/file: the private key is encrypted"), "{error}");
+    let error = refusal(folder_of(&root, &own[..own.len() - 60], secret).path());
+    assert!(error.contains("signcerts/file: the PEM block"), "{error}");
+}
+
+#[test]
+fn a_missing_library_is_named_with_its_token() {
+    let token = TokenSettings { library: "/nowhere/libhsm.so".into(), label: "vault".into(), ..Default::default() };
+    let error = LocalMsp::load_with_token(&sample(), Path::new("none"), Some(&token), "OrdererMSP").unwrap_err();
+    let error = error.to_string();
+    assert!(error.contains("\"vault\": the library cannot be loaded: /nowhere/libhsm.so"), "{error}");
 }

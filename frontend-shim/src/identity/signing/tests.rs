@@ -1,13 +1,15 @@
 //! What a signing key produces, checked with another library.
 #![allow(clippy::unwrap_used)]
 
-use aws_lc_rs::signature::Ed25519KeyPair;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use fabric_channel::Certificate;
+use fabric_proto::der::{self, Elements};
 use p256::ecdsa::signature::Verifier as _;
 use p256::ecdsa::{Signature, VerifyingKey};
 use p256::pkcs8::DecodePublicKey as _;
 use p256::pkcs8::{EncodePrivateKey as _, LineEnding};
 use replica_host::keys::VoteKey;
+use sha2::{Digest as _, Sha256};
 
 use super::*;
 
@@ -44,8 +46,9 @@ fn sec1_keys_load_and_other_kinds_are_refused() {
     let with_parameters =
         format!("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{}", *sec1);
     SigningKey::from_pem(with_parameters.as_bytes()).unwrap();
-    let p384 = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
-    assert!(matches!(SigningKey::from_pem(p384.serialize_pem().as_bytes()), Err(SigningKeyError::Kind)));
+    let mut x25519 = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x6e\x04\x22\x04\x20".to_vec();
+    x25519.extend([7; 32]);
+    assert!(matches!(SigningKey::from_pem(&x25519), Err(SigningKeyError::Kind)));
     assert!(matches!(SigningKey::from_pem(TLS_CERTIFICATE), Err(SigningKeyError::NotPem)));
 }
 
@@ -71,4 +74,46 @@ fn the_derivation_does_not_change() {
     let derived = key(&p256::SecretKey::from_slice(&[7; 32]).unwrap());
     assert_eq!(derived.public().0, expected.public_key().as_ref());
     assert_eq!(derived.public().to_string(), "44bd90b3");
+}
+
+#[test]
+fn every_kind_of_key_signs_what_its_certificate_verifies() {
+    for algorithm in
+        [&rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ECDSA_P521_SHA512, &rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256]
+    {
+        let pair = rcgen::KeyPair::generate_for(algorithm).unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&pair).unwrap();
+        let certificate = Certificate::from_der(certificate.der()).unwrap();
+        let (key, public) = (SigningKey::from_pem(pair.serialize_pem().as_bytes()).unwrap(), certificate.public_key());
+        assert!(key.is_key_of(&certificate), "{key:?}");
+        // Half of the signatures of ECDSA have a high S at first.
+        for signature in (0..20).map(|_| key.sign(b"statement")) {
+            assert!(public.verifies_statement(b"statement", &signature), "{key:?}");
+            assert!(!public.verifies_statement(b"another", &signature), "{key:?}");
+            assert_eq!(public.verify(b"statement", &signature).is_ok(), algorithm != &rcgen::PKCS_RSA_SHA256);
+        }
+    }
+}
+
+/// Pins the derivation for the other kinds.
+#[test]
+fn the_secret_of_a_key_is_the_hash_of_one_of_its_numbers_in_every_encoding() {
+    let secret_of = |der: &[u8]| SigningKey::from_pem(der).unwrap().derive_secret(b"label");
+    let hash_of = |number: &[u8]| <[u8; 32]>::from(Sha256::digest([b"label", number].concat()));
+    let ed25519 = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
+    for pkcs8 in [ed25519.to_pkcs8v1().unwrap(), ed25519.to_pkcs8().unwrap()] {
+        assert_eq!(secret_of(pkcs8.as_ref()), hash_of(&[7; 32]));
+    }
+    for (algorithm, is_rsa) in [(&rcgen::PKCS_ECDSA_P384_SHA384, false), (&rcgen::PKCS_RSA_SHA256, true)] {
+        let pkcs8 = rcgen::KeyPair::generate_for(algorithm).unwrap().serialize_der();
+        let mut info = Elements::new(&pkcs8).inside(der::SEQUENCE).unwrap();
+        let inner = std::iter::from_fn(|| info.any()).nth(2).unwrap().content;
+        let mut fields = Elements::new(inner).inside(der::SEQUENCE).unwrap();
+        let fields: Vec<_> = std::iter::from_fn(|| fields.any()).map(|field| field.content).collect();
+        let number = if is_rsa { der::strip_leading_zeros(fields[4].min(fields[5])) } else { fields[1] };
+        assert_eq!(secret_of(&pkcs8), hash_of(number));
+        if is_rsa {
+            assert_eq!(secret_of(inner), hash_of(number), "PKCS#1");
+        }
+    }
 }

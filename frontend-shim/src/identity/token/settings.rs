@@ -21,6 +21,15 @@ pub struct TokenSettings {
     pub key_ids: Vec<KeyId>,
 }
 
+impl TokenSettings {
+    /// The `CKA_ID` of the key with this SKI.
+    pub(super) fn key_id(&self, ski: &[u8; 32]) -> Vec<u8> {
+        let named = self.key_ids.iter().rfind(|entry| entry.ski.eq_ignore_ascii_case(&hex::encode(ski)));
+        let id = named.map(|entry| &entry.id).or(self.alt_id.as_ref().filter(|id| !id.is_empty()));
+        id.map_or(&ski[..], String::as_bytes).to_vec()
+    }
+}
+
 /// One entry of `KeyIDs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyId {
@@ -51,5 +60,25 @@ impl Pin {
 impl fmt::Debug for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Pin(hidden)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_named_by_its_entry_then_by_the_alternative_id_then_by_its_ski() {
+        let mut settings = TokenSettings { alt_id: Some(String::new()), ..TokenSettings::default() };
+        assert_eq!(settings.key_id(&[0xab; 32]), [0xab; 32]);
+        settings.alt_id = Some("any".to_owned());
+        settings.key_ids.push(KeyId { ski: "AB".repeat(32), id: "this".to_owned() });
+        assert_eq!([settings.key_id(&[0xab; 32]), settings.key_id(&[1; 32])], [&b"this"[..], b"any"]);
+    }
+
+    #[test]
+    fn the_pin_is_not_printed() {
+        let settings = TokenSettings { pin: Pin::new("98765432"), ..TokenSettings::default() };
+        assert!(!format!("{settings:?}{settings:#?}").contains("98765432"));
     }
 }

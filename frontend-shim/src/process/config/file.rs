@@ -134,7 +134,11 @@ impl Written {
                 "[[node]] {name:?} is no consenter of any channel at its beginning; they are called host:port, as in the configuration"
             );
         }
-        let msp = self.msp.map(|msp| LocalMsp::load(&base.join(msp.dir), &msp.id)).transpose()?;
+        let msp = self.msp.map(|msp| {
+            let dir = base.join(&msp.dir);
+            LocalMsp::load_with_token(&dir, &dir.join("keystore"), msp.token(base).as_ref(), &msp.id)
+        });
+        let msp = msp.transpose()?;
         Ok(Settings {
             data_dir: base.join(self.data_dir),
             status_socket: self.status_socket.map(|path| base.join(path)),

@@ -192,6 +192,8 @@ impl ChannelCatchUp {
         let shared = Arc::clone(&self.shared);
         let limits = &shared.limits;
         let avoided = match failure {
+            // No fault of the source, but the pause before the next attempt is made by avoiding it.
+            Failure::Ours(Fault::Token(_)) => limits.lacking_avoided,
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => limits.lacking_avoided,

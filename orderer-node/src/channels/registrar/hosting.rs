@@ -22,7 +22,6 @@ use mod_smart::{GroupId, Limits, ReplicaId};
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
 use replica_host::keys::frontend::{Credential, FrontendKey};
-use replica_host::keys::{VoteBinding, VoteKey};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::settings::GroupSettings;
@@ -41,7 +40,7 @@ use crate::execution::hosted::Control;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::resubmission::{self, Resubmissions};
 use crate::fault::{Fault, Faults};
-use crate::keys::{LevelNotice, NodeKeyring};
+use crate::keys::{NodeKeyring, OwnMember};
 use crate::sessions::SessionHost;
 
 /// What every group of this process works with.
@@ -210,6 +209,11 @@ impl Hosting {
         Ok(())
     }
 
+    /// What signs this node's blocks.
+    pub(crate) fn identity(&self) -> &SigningIdentity {
+        &self.setup.identity
+    }
+
     /// Are certificates collected here?
     pub(super) const fn collects(&self) -> bool {
         self.setup.router.is_some()
@@ -312,16 +316,16 @@ impl Hosting {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
         stored_settings::keep(&setup.dir, &ordering)?;
-        let vote_key = Arc::new(VoteKey::derive(&pinned));
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        keyring.levels().record(me, Some(LevelNotice::inheriting(id, me, (self.level, self.inherited(id)), &pinned)));
+        let own = OwnMember { me, pinned, levels: (self.level, self.inherited(id)), dir: self.folders(id).0 };
+        let (vote_key, binding) = own.enter(&keyring).await?;
         keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.terms(),
             me,
             identity: setup.mesh_identity.clone(),
-            binding: VoteBinding::sign(id, me, &vote_key, &pinned),
+            binding,
             peers: view.replicas().filter(|replica| *replica != me).collect(),
             directory: Arc::clone(&directory),
             keyring: Arc::clone(keyring.vote_keys()),

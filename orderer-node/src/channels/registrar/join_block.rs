@@ -49,7 +49,7 @@ pub struct Membership {
 #[derive(Clone, Debug)]
 pub(super) struct OurKeys {
     pub(super) identity: Arc<SigningIdentity>,
-    /// None if it is of a kind that cannot pin a consenter.
+    /// None only if a program that embeds the registrar gives none.
     pub(super) tls: Option<Arc<SigningKey>>,
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use frontend_shim::identity::client_chains;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{ClientAuth, TlsError, TrustedClients, server_config};
 use rustls_pki_types::CertificateDer;
@@ -23,7 +24,7 @@ pub struct HttpTls {
 }
 
 impl HttpTls {
-    /// Reads it from PEM files.
+    /// Reads it from files.
     ///
     /// # Errors
     /// A file that cannot be read, or holds something else; the text names it.
@@ -50,7 +51,7 @@ impl HttpTls {
 
     pub(super) fn server_config(&self) -> Result<Arc<rustls::ServerConfig>, TlsError> {
         let trusted = TrustedClients::new(&self.client_root_cas, Vec::new())?.looking_back(self.time_shift);
-        let trusted = Arc::new(trusted);
+        let trusted = Arc::new(trusted.verifying_with(client_chains::as_fabric));
         let client_auth = match self.client_auth_required {
             true => ClientAuth::Required(trusted),
             false => ClientAuth::JudgedIfPresented(trusted),

@@ -26,8 +26,11 @@ impl Hosting {
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keep(&folder, level)).await {
                 tracing::warn!(%group, %error, "cannot store the level that a channel has brought along");
             }
+            let (me, levels) = (hosted.me, (self.level, level));
+            let signing = tokio::task::spawn_blocking(move || LevelNotice::inheriting(group, me, levels, &pinned));
+            // A token that fails has logged that, and the level stays due.
+            let Ok(Ok(notice)) = signing.await else { continue };
             tracing::info!(%group, %level, "a channel has brought its level along, and this node consents to it");
-            let notice = LevelNotice::inheriting(group, hosted.me, (self.level, level), &pinned);
             hosted.group.sessions.keyring.levels().record(hosted.me, Some(notice));
         }
     }

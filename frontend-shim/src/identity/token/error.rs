@@ -1,0 +1,67 @@
+//! The errors of a token.
+
+use std::time::Duration;
+
+/// A token that does not do what is asked.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("PKCS#11 token {label:?}: {cause}")]
+pub struct TokenError {
+    /// The label of the token.
+    pub label: String,
+    /// What is wrong with it.
+    pub cause: Cause,
+}
+
+/// What is wrong with a token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The vendor's library cannot be loaded.
+    #[error("the library cannot be loaded: {0}")]
+    Library(String),
+    /// No slot has a token of this label.
+    #[error("no token has this label; the library has {0:?}")]
+    NoToken(Vec<String>),
+    /// The login failed in a way that a repetition would not cure.
+    #[error("the PIN is refused ({0}); it is not tried again before a restart, so that the token does not lock")]
+    Pin(String),
+    /// The certificate's key is of a kind that Fabric does not keep in tokens.
+    #[error("the certificate's key is not ECDSA on P-256, P-384 or P-521")]
+    KeyKind,
+    /// No private key has the `CKA_ID`, given in hexadecimal.
+    #[error("no private key has the CKA_ID {0}; give the certificate's key this ID, or name its ID in AltID or KeyIDs")]
+    NoKey(String),
+    /// A signature does not verify.
+    #[error("the private key with the CKA_ID {0} does not belong to the certificate")]
+    WrongKey(String),
+    /// The data objects of this label do not hold one secret.
+    #[error("the data objects labelled {0:?} do not hold one secret of 32 bytes; keep only the one that was in use")]
+    Secrets(String),
+    /// A secret cannot be stored.
+    #[error(
+        "the data object {object:?} cannot be stored ({why}); let this user create objects, or set CKA_DERIVE on the \
+         key, or store 32 random bytes as a private data object of that label"
+    )]
+    NotKept {
+        /// The label of the data object.
+        object: String,
+        /// The token's answer.
+        why: String,
+    },
+    /// A call has not returned in this time.
+    #[error("no answer within {0:?}")]
+    Silent(Duration),
+    /// Any other failure.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The library's own text is a paragraph of the standard; the names of the function and the code say more.
+impl From<cryptoki::error::Error> for Cause {
+    fn from(error: cryptoki::error::Error) -> Self {
+        match error {
+            cryptoki::error::Error::Pkcs11(code, function) => Self::Failed(format!("C_{function:?} gave {code:?}")),
+            error => Self::Failed(error.to_string()),
+        }
+    }
+}

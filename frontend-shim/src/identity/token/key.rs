@@ -1,0 +1,236 @@
+//! Shields the process from a token that fails or hangs.
+//!
+//! Calls run on the token's own threads, and a caller waits for a bounded time. After a failed signature all callers
+//! get that failure at once, and only a probe asks the token, until it signs again. The probe also asks an idle token,
+//! so that readiness is true before the next block needs a signature.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use fabric_channel::PublicKey;
+use replica_host::work_pool::threads::WorkThreads;
+
+use super::device::{Device, Origin, Secret};
+use super::error::{Cause, TokenError};
+use super::pkcs11::Pkcs11Key;
+use super::settings::TokenSettings;
+
+/// A private key in a token. Its methods block the thread, but never for long.
+pub struct TokenKey(Arc<Shared>);
+
+struct Shared {
+    label: String,
+    device: Arc<dyn Device>,
+    threads: WorkThreads,
+    times: Times,
+    /// Calls that have not returned, including those that nobody waits for any more.
+    calls: Arc<AtomicUsize>,
+    is_closed: AtomicBool,
+    health: Mutex<Health>,
+}
+
+struct Health {
+    failure: Option<Cause>,
+    asked: Instant,
+}
+
+#[derive(Clone, Copy)]
+struct Times {
+    call_max: Duration,
+    /// Between probes of a token that has failed.
+    retry: Duration,
+    /// A token that works is probed after so long without a signature.
+    idle: Duration,
+}
+
+impl TokenKey {
+    /// Logs in to the token, finds the private key of `public`, and verifies one signature of it.
+    ///
+    /// # Errors
+    /// See [`Cause`].
+    pub fn open(settings: &TokenSettings, public: &PublicKey) -> Result<Self, TokenError> {
+        let ((done, result), given) = (mpsc::channel(), (settings.clone(), public.clone()));
+        let opening = thread::Builder::new().spawn(move || drop(done.send(Pkcs11Key::open(given.0, given.1))));
+        let opened = opening
+            .map_err(no_thread)
+            .and_then(|_| result.recv_timeout(OPEN_TIME_MAX).unwrap_or(Err(Cause::Silent(OPEN_TIME_MAX))));
+        let device = opened.map_err(|cause| TokenError { label: settings.label.clone(), cause })?;
+        Self::over(&settings.label, device)
+    }
+
+    /// The key of any device.
+    ///
+    /// # Errors
+    /// The system gives no threads.
+    pub fn over(label: &str, device: impl Device) -> Result<Self, TokenError> {
+        Self::start(label, Arc::new(device), TIMES)
+    }
+
+    fn start(label: &str, device: Arc<dyn Device>, times: Times) -> Result<Self, TokenError> {
+        let failed = |error| TokenError { label: label.to_owned(), cause: no_thread(error) };
+        let shared = Arc::new(Shared {
+            label: label.to_owned(),
+            threads: WorkThreads::start("token", device.sessions()).map_err(failed)?,
+            device,
+            times,
+            calls: Arc::default(),
+            is_closed: AtomicBool::new(false),
+            health: Mutex::new(Health { failure: None, asked: Instant::now() }),
+        });
+        let probed = Arc::downgrade(&shared);
+        thread::Builder::new().name("token-probe".to_owned()).spawn(move || probe(&probed, times)).map_err(failed)?;
+        Ok(Self(shared))
+    }
+
+    /// The label of the token.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        &self.0.label
+    }
+
+    /// How many signatures it makes at the same time.
+    #[must_use]
+    pub fn sessions(&self) -> usize {
+        self.0.threads.count()
+    }
+
+    /// Why the token does not sign at present. Does not block.
+    #[must_use]
+    pub fn failure(&self) -> Option<TokenError> {
+        self.0.health().failure.clone().map(|cause| self.0.named(cause))
+    }
+
+    /// Refuses further calls, and waits briefly for those under way. A vendor's library may crash if the process exits
+    /// during a call.
+    pub fn close(&self) {
+        self.0.is_closed.store(true, Ordering::SeqCst);
+        let since = Instant::now();
+        while self.0.calls.load(Ordering::SeqCst) > 0 && since.elapsed() < CLOSE_TIME_MAX {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    pub(in crate::identity) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
+        self.failure().map_or_else(|| self.0.sign(message), Err)
+    }
+
+    pub(in crate::identity) fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
+        let label = label.to_vec();
+        self.0.call(move |device| device.secret(&label)).map_err(|cause| self.0.named(cause))
+    }
+
+    /// A derived secret is stored too if the token allows that, because it may stop deriving.
+    pub(in crate::identity) fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
+        if secret.origin == Origin::Kept {
+            return Ok(());
+        }
+        let (label, value) = (label.to_vec(), secret.value);
+        match self.0.call(move |device| device.store_secret(&label, value)) {
+            Err(Cause::NotKept { .. }) if secret.origin == Origin::Derived => Ok(()),
+            stored => stored.map_err(|cause| self.0.named(cause)),
+        }
+    }
+}
+
+impl Shared {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
+        let message = message.to_vec();
+        let signed = self.call(move |device| device.sign(&message));
+        if !self.is_closed.load(Ordering::SeqCst) {
+            self.note(signed.as_ref().err());
+        }
+        signed.map_err(|cause| self.named(cause))
+    }
+
+    fn note(&self, failure: Option<&Cause>) {
+        let now = Health { failure: failure.cloned(), asked: Instant::now() };
+        let before = std::mem::replace(&mut *self.health(), now).failure;
+        match failure {
+            _ if before.as_ref() == failure => {}
+            Some(cause) => tracing::error!(token = self.label, "the PKCS#11 token does not sign: {cause}"),
+            None => tracing::info!(token = self.label, "the PKCS#11 token signs again"),
+        }
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Device) -> Result<T, Cause> + Send + 'static,
+    ) -> Result<T, Cause> {
+        let silent = Cause::Silent(self.times.call_max);
+        let counted = Counted::among(&self.calls);
+        if self.is_closed.load(Ordering::SeqCst) {
+            return Err(Cause::Failed("the process is stopping".to_owned()));
+        }
+        if self.calls.load(Ordering::SeqCst) > CALLS_MAX {
+            return Err(silent);
+        }
+        let ((done, result), device) = (mpsc::channel(), Arc::clone(&self.device));
+        let deadline = Instant::now() + self.times.call_max;
+        self.threads.spawn(move || {
+            let _counted = counted;
+            if Instant::now() < deadline {
+                drop(done.send(work(&*device)));
+            }
+        });
+        result.recv_timeout(self.times.call_max).unwrap_or(Err(silent))
+    }
+
+    fn named(&self, cause: Cause) -> TokenError {
+        TokenError { label: self.label.clone(), cause }
+    }
+
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts a call until it is dropped.
+struct Counted(Arc<AtomicUsize>);
+
+impl Counted {
+    fn among(calls: &Arc<AtomicUsize>) -> Self {
+        calls.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(calls))
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Runs until the key is dropped.
+fn probe(shared: &Weak<Shared>, times: Times) {
+    loop {
+        thread::sleep(times.retry);
+        let Some(shared) = shared.upgrade() else { return };
+        let is_due = {
+            let health = shared.health();
+            health.failure.is_some() || health.asked.elapsed() >= times.idle
+        };
+        if is_due {
+            drop(shared.sign(super::pkcs11::PROBE));
+        }
+    }
+}
+
+fn no_thread(error: std::io::Error) -> Cause {
+    Cause::Failed(format!("cannot start its threads: {error}"))
+}
+
+const TIMES: Times =
+    Times { call_max: Duration::from_secs(5), retry: Duration::from_secs(1), idle: Duration::from_secs(10) };
+
+/// The library of a networked token connects and authenticates when it is initialised.
+const OPEN_TIME_MAX: Duration = Duration::from_secs(60);
+
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// More than the threads that can wait for a token. The rest are calls that were given up, which are short probes.
+const CALLS_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,116 @@
+//! Devices that fail, hang or keep nothing.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::RwLock;
+
+use super::*;
+use crate::identity::signing::SigningKey;
+
+#[derive(Default)]
+struct Fake {
+    is_broken: AtomicBool,
+    /// Write-locked to make signing hang.
+    gate: RwLock<()>,
+    asked: AtomicUsize,
+    derives: bool,
+    is_read_only: bool,
+    stored: Mutex<Option<[u8; 32]>>,
+}
+
+impl Device for Fake {
+    fn sessions(&self) -> usize {
+        2
+    }
+
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Cause> {
+        self.asked.fetch_add(1, Ordering::SeqCst);
+        drop(self.gate.read().unwrap());
+        if self.is_broken.load(Ordering::SeqCst) { Err(Cause::Failed("unplugged".into())) } else { Ok(message.into()) }
+    }
+
+    fn secret(&self, _: &[u8]) -> Result<Secret, Cause> {
+        Ok(match *self.stored.lock().unwrap() {
+            Some(value) => Secret { value, origin: Origin::Kept },
+            None => Secret { value: [1; 32], origin: if self.derives { Origin::Derived } else { Origin::New } },
+        })
+    }
+
+    fn store_secret(&self, _: &[u8], value: [u8; 32]) -> Result<(), Cause> {
+        if self.is_read_only {
+            return Err(Cause::NotKept { object: "object".into(), why: "read-only".into() });
+        }
+        *self.stored.lock().unwrap() = Some(value);
+        Ok(())
+    }
+}
+
+const SOON: Duration = Duration::from_millis(5);
+const NEVER: Duration = Duration::from_secs(3600);
+
+fn key_of(device: &Arc<Fake>, times: Times) -> TokenKey {
+    TokenKey::start("vault", device.clone(), times).unwrap()
+}
+
+fn until(holds: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !holds() {
+        assert!(since.elapsed() < Duration::from_secs(30));
+        thread::sleep(SOON);
+    }
+}
+
+#[test]
+fn an_idle_token_is_seen_to_fail_and_to_recover() {
+    let device = Arc::new(Fake::default());
+    let key = key_of(&device, Times { call_max: NEVER, retry: SOON, idle: SOON });
+    device.is_broken.store(true, Ordering::SeqCst);
+    until(|| key.failure().is_some());
+    assert_eq!(key.sign(b"block").unwrap_err().to_string(), "PKCS#11 token \"vault\": unplugged");
+    device.is_broken.store(false, Ordering::SeqCst);
+    until(|| key.failure().is_none());
+    assert_eq!(key.sign(b"block").unwrap(), b"block");
+}
+
+#[test]
+fn a_token_that_hangs_holds_up_one_caller_for_a_bounded_time_and_no_later_one() {
+    let (device, call_max) = (Arc::new(Fake::default()), Duration::from_millis(100));
+    let key = key_of(&device, Times { call_max, retry: NEVER, idle: NEVER });
+    let hanging = device.gate.write().unwrap();
+    assert_eq!(key.sign(b"block").unwrap_err().cause, Cause::Silent(call_max));
+    drop(hanging);
+    (0..100).for_each(|_| assert!(key.sign(b"block").is_err()));
+    assert!(device.asked.load(Ordering::SeqCst) <= 1, "only the probe asks a token that has failed");
+}
+
+#[test]
+fn a_closed_token_is_not_called_and_has_not_failed() {
+    let device = Arc::new(Fake::default());
+    let key = key_of(&device, TIMES);
+    key.close();
+    assert!(key.sign(b"block").is_err() && key.failure().is_none());
+    assert_eq!(device.asked.load(Ordering::SeqCst), 0);
+}
+
+#[test]
+fn a_token_that_stores_nothing_has_a_secret_only_if_it_derives() {
+    for derives in [false, true] {
+        let key = key_of(&Arc::new(Fake { derives, is_read_only: true, ..Fake::default() }), TIMES);
+        assert_eq!(key.keep_secret(b"label", &key.secret(b"label").unwrap()).is_ok(), derives);
+    }
+}
+
+#[test]
+fn a_key_that_moves_from_a_file_into_a_token_keeps_its_secret() {
+    let pem = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let file = || SigningKey::from_pem(pem.as_bytes()).unwrap();
+    let device = Arc::new(Fake { derives: true, ..Fake::default() });
+    let in_token = |also| SigningKey::in_token(key_of(&device, TIMES), file().spki_der(), also);
+    let value = |key: SigningKey| key.secret(b"label").unwrap().value;
+    assert_ne!(value(in_token(None)), value(file()));
+    let both = in_token(Some(file()));
+    both.keep_secret(b"label", &both.secret(b"label").unwrap()).unwrap();
+    assert_eq!(value(in_token(None)), value(file()), "the file is gone");
+
+    *device.stored.lock().unwrap() = Some([2; 32]);
+    assert_eq!(value(both), [2; 32], "a file that turns up later changes nothing");
+}

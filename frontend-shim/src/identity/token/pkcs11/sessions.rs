@@ -1,0 +1,172 @@
+//! The pool of logged-in sessions with one token.
+//!
+//! Sessions are opened as they are needed. A call that fails is repeated once in a new session, which covers a token
+//! that has restarted or logged the user out. If that fails too, the library is initialised again, because many
+//! libraries find a token that has returned in no other way.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error, RvError};
+use cryptoki::object::ObjectHandle;
+use cryptoki::session::{Session, UserType};
+use cryptoki::slot::{Limit, Slot};
+use cryptoki::types::AuthPin;
+
+use crate::identity::token::device::SESSIONS_MAX;
+use crate::identity::token::error::Cause;
+use crate::identity::token::settings::TokenSettings;
+
+pub(super) struct Sessions {
+    library: Pkcs11,
+    settings: TokenSettings,
+    /// False if another part of the process has initialised the library, and so may be using it.
+    owns_library: bool,
+    count_max: usize,
+    idle: Mutex<Vec<Connection>>,
+    returned: Condvar,
+    /// Held during a login, so that a wrong PIN is tried only once.
+    refused_pin: Mutex<Option<Cause>>,
+}
+
+/// A logged-in session with its handle of the private key.
+struct Connection {
+    session: Session,
+    key: ObjectHandle,
+    generation: u64,
+}
+
+/// Counts how often a library was initialised again. It is read-locked during every call, because a library must not be
+/// finalised while a thread is in it.
+static GENERATION: RwLock<u64> = RwLock::new(0);
+
+impl Sessions {
+    /// Loads the library and finds the token.
+    pub(super) fn open(settings: TokenSettings) -> Result<Self, Cause> {
+        let _generation = GENERATION.read().unwrap_or_else(PoisonError::into_inner);
+        let library = Pkcs11::new(&settings.library).map_err(|error| match error {
+            Error::LibraryLoading(error) => Cause::Library(error.to_string()),
+            error => Cause::Library(format!("{}: {}", settings.library.display(), Cause::from(error))),
+        })?;
+        // Never unloaded: it may have threads of its own.
+        std::mem::forget(library.clone());
+        let owns_library = match initialise(&library) {
+            Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => false,
+            initialised => initialised.map(|()| true)?,
+        };
+        let count_max = match library.get_token_info(find_slot(&library, &settings.label)?)?.max_session_count() {
+            // One is left for storing a secret.
+            Limit::Max(count) => count.saturating_sub(1).clamp(1, SESSIONS_MAX as u64) as usize,
+            Limit::Infinite | Limit::Unavailable => SESSIONS_MAX,
+        };
+        let (idle, returned, refused_pin) = Default::default();
+        Ok(Self { library, settings, owns_library, count_max, idle, returned, refused_pin })
+    }
+
+    pub(super) const fn count_max(&self) -> usize {
+        self.count_max
+    }
+
+    /// Runs `work` in a session, with the key that `find` has found in it.
+    pub(super) fn run<T>(
+        &self,
+        find: impl Fn(&Session) -> Result<ObjectHandle, Cause>,
+        work: impl Fn(&Session, ObjectHandle) -> Result<T, Cause>,
+    ) -> Result<T, Cause> {
+        let attempt = || {
+            let generation = GENERATION.read().unwrap_or_else(PoisonError::into_inner);
+            let connection = self.take(*generation, &find)?;
+            let result = work(&connection.session, connection.key);
+            if matches!(result, Err(Cause::Failed(_) | Cause::WrongKey(_))) {
+                // The other sessions have probably ended too.
+                let ended = std::mem::take(&mut *self.idle());
+                drop(ended);
+            } else {
+                self.idle().push(connection);
+                self.returned.notify_one();
+            }
+            result
+        };
+        let is_lost = |cause: &Cause| !matches!(cause, Cause::Pin(_) | Cause::Secrets(_) | Cause::NotKept { .. });
+        match attempt() {
+            Err(cause) if is_lost(&cause) => attempt().inspect_err(|_| self.initialise_again()),
+            result => result,
+        }
+    }
+
+    /// A session that may create objects. For use within [`Self::run`], whose login it shares.
+    pub(super) fn open_writable(&self) -> Result<Session, Cause> {
+        Ok(self.library.open_rw_session(find_slot(&self.library, &self.settings.label)?)?)
+    }
+
+    fn take(
+        &self,
+        generation: u64,
+        find: impl Fn(&Session) -> Result<ObjectHandle, Cause>,
+    ) -> Result<Connection, Cause> {
+        let mut idle = self.idle();
+        // Finalising has closed the older sessions, and their handles may now name other ones.
+        idle.extract_if(.., |connection| connection.generation != generation).for_each(std::mem::forget);
+        if let Some(connection) = idle.pop() {
+            return Ok(connection);
+        }
+        drop(idle);
+        let session = match self.library.open_ro_session(find_slot(&self.library, &self.settings.label)?) {
+            // Other processes use the token too.
+            Err(error @ Error::Pkcs11(RvError::SessionCount, _)) => {
+                let waited = self.returned.wait_timeout_while(self.idle(), SESSION_WAIT_MAX, |idle| idle.is_empty());
+                return waited.unwrap_or_else(PoisonError::into_inner).0.pop().ok_or_else(|| error.into());
+            }
+            session => session?,
+        };
+        self.log_in(&session)?;
+        Ok(Connection { key: find(&session)?, session, generation })
+    }
+
+    fn log_in(&self, session: &Session) -> Result<(), Cause> {
+        let mut refused = self.refused_pin.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cause) = &*refused {
+            return Err(cause.clone());
+        }
+        match session.login(UserType::User, Some(&AuthPin::from(self.settings.pin.expose()))) {
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),
+            Err(Error::Pkcs11(code @ (RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange), _)) => {
+                Err(refused.insert(Cause::Pin(format!("{code:?}"))).clone())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Does nothing while another call is under way; the next failure tries again.
+    fn initialise_again(&self) {
+        let Some(mut generation) = self.owns_library.then(|| GENERATION.try_write().ok()).flatten() else { return };
+        *generation += 1;
+        // A failure shows in the next call.
+        drop(self.library.clone().finalize());
+        drop(initialise(&self.library));
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn initialise(library: &Pkcs11) -> Result<(), Error> {
+    library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
+}
+
+/// A token may return in another slot. One that does not answer is passed over, as in Fabric.
+fn find_slot(library: &Pkcs11, label: &str) -> Result<Slot, Cause> {
+    let mut others = Vec::new();
+    for slot in library.get_slots_with_token()? {
+        match library.get_token_info(slot) {
+            Ok(token) if token.label() == label => return Ok(slot),
+            Ok(token) if token.token_initialized() => others.push(token.label().to_owned()),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Err(Cause::NoToken(others))
+}
+
+const SESSION_WAIT_MAX: Duration = Duration::from_secs(2);
