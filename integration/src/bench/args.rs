@@ -24,6 +24,19 @@ pub enum Command {
     Scale(ScaleArgs),
     /// What has become worse since an earlier `bench targets`: exits with 1 if a cost per envelope has grown by more than 10 %
     Compare(CompareArgs),
+    /// What the latency of a PKCS#11 token costs: the time to sign one block, and blocks signed in a second
+    Token(TokenArgs),
+}
+
+/// Options of `bench token`.
+#[derive(Args, Clone, Debug)]
+pub struct TokenArgs {
+    /// Milliseconds that the token takes for a signature; may be repeated
+    #[arg(long, value_name = "MS", default_values_t = [1, 10], value_parser = clap::value_parser!(u64).range(0..=1000))]
+    pub latency_ms: Vec<u64>,
+    /// Seconds of each measurement
+    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    pub seconds: u64,
 }
 
 /// Where networks live while they are measured.

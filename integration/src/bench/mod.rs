@@ -8,6 +8,7 @@
 //! - [`lan`]: figures 6.12 and 6.13 of the thesis.
 //! - [`scale`]: cost against nodes, channels, receivers and the length of the chain, each with a fitted line.
 //! - [`compare`]: the regressions between two tables.
+//! - `token`: the signing of blocks over a token that answers late.
 
 mod args;
 mod bare;
@@ -26,10 +27,12 @@ mod signing;
 mod stock;
 mod table;
 pub mod targets;
+mod token;
 mod yardsticks;
 
 pub use args::{
     BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, ScaleArgs, ScaleCurve, TargetsArgs,
+    TokenArgs,
 };
 pub use machine::MachineFacts;
 pub use numbers::{Line, Spread};
@@ -46,5 +49,6 @@ pub async fn run(args: &BenchArgs) -> anyhow::Result<bool> {
         Command::Lan(args) => lan::run(args).await,
         Command::Scale(args) => scale::run(args).await,
         Command::Compare(args) => compare::run(args).await,
+        Command::Token(args) => token::run(args).await,
     }
 }
