@@ -11,6 +11,7 @@ mod channels;
 mod clients;
 mod fabric;
 mod faults;
+mod keys;
 mod limits;
 mod lives;
 mod node_sdk;

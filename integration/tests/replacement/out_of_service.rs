@@ -76,7 +76,7 @@ async fn a_group_that_a_channel_has_left_does_not_warn_of_members_that_are_gone(
 }
 
 impl Orderers {
-    async fn start_and_join(&mut self, ids: &[u16]) {
+    pub async fn start_and_join(&mut self, ids: &[u16]) {
         for &id in ids {
             self.start_again(id).await;
             let joined = join(self.admin(id), &self.genesis).await;
@@ -118,14 +118,14 @@ impl Orderers {
         DeliverClient::open(&self.endpoint(id).connect().await.unwrap(), reader, Seek::from(from)).await.unwrap()
     }
 
-    fn bft_genesis(&self, consenters: &[u16]) -> Bytes {
+    pub fn bft_genesis(&self, consenters: &[u16]) -> Bytes {
         let port = self.address(1).rsplit_once(':').unwrap().1.parse().unwrap();
         let profile = material::profile_with(self.keys.path(), CHANNEL, port, &Cutting::default(), consenters);
         material::genesis_block(&profile.unwrap()).unwrap()
     }
 
     /// Of a channel of type etcdraft with [`ELECTION_TIMEOUT`], whose blocks any orderer may sign.
-    fn raft_genesis(&self, consenters: &[u16]) -> Bytes {
+    pub fn raft_genesis(&self, consenters: &[u16]) -> Bytes {
         let mut block = Block::decode(self.bft_genesis(consenters)).unwrap();
         let config = ChannelConfig::from_block(&block).unwrap();
         let consenters = config.consenters().iter().map(|consenter| Consenter {

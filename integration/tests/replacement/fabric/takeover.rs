@@ -20,6 +20,8 @@ use prost::Message as _;
 use crate::admin::{delete, get, join};
 use crate::fabric::osnadmin::Osnadmin;
 use crate::fabric::release::Fabric;
+use crate::keys::reissue::{Kind, Maker};
+use crate::keys::softhsm::{SoftHsm, Token, Usage};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,22 +112,70 @@ async fn a_node_that_comes_late_with_a_block_that_nobody_else_had_says_so_and_ca
 #[tokio::test(flavor = "multi_thread")]
 async fn our_orderers_go_on_where_stock_orderers_of_v3_stopped() {
     let Some(fabric) = Fabric::v3(TAKEOVER) else { return };
-    replace_stock(&fabric).await;
+    replace_stock(&fabric, Keys::Cryptogen).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn our_orderers_go_on_where_stock_orderers_of_v2_5_stopped() {
     let Some(fabric) = Fabric::v2_5(TAKEOVER) else { return };
-    replace_stock(&fabric).await;
+    replace_stock(&fabric, Keys::Cryptogen).await;
 }
 
-async fn replace_stock(fabric: &Fabric) {
+#[tokio::test(flavor = "multi_thread")]
+async fn stock_orderers_of_v3_with_keys_from_openssl_and_tokens_are_replaced() {
+    let Some(fabric) = Fabric::v3(OTHER_KEYS) else { return };
+    replace_stock(&fabric, Keys::OpenSslAndTokens).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stock_orderers_of_v2_5_with_keys_from_openssl_and_tokens_are_replaced() {
+    let Some(fabric) = Fabric::v2_5(OTHER_KEYS) else { return };
+    replace_stock(&fabric, Keys::OpenSslAndTokens).await;
+}
+
+enum Keys {
+    Cryptogen,
+    OpenSslAndTokens,
+}
+
+/// Starts Fabric's orderers, of which the first two have their signing keys in tokens. Returns the tokens that only our
+/// orderers can use.
+async fn start_with_other_keys(fabric: &Fabric) -> Option<(Orderers, Vec<Token>)> {
+    if !Maker::OpenSsl.is_there() {
+        say_skipped(&format!("{OTHER_KEYS}: there is no program openssl"));
+        return None;
+    }
+    let softhsm = SoftHsm::find(OTHER_KEYS)?;
+    let kinds = [(Kind::P256, Kind::Rsa), (Kind::P384, Kind::P384), (Kind::P384, Kind::Rsa), (Kind::P256, Kind::P256)];
+    let mut orderers = Orderers::prepare_stock(fabric, |keys| Maker::OpenSsl.reissue(keys, &kinds)).await;
+    orderers.set(3..=3, "ORDERER_GENERAL_BCCSP_SW_SECURITY", "384");
+    let mut tokens = Vec::from([1, 2].map(|id| softhsm.import(&orderers, id, Usage::Sign)));
+    // The Go module that calls the library is in the program only with the build tag.
+    let program = fs::read(fabric.programs.join("orderer")).unwrap();
+    if String::from_utf8_lossy(&program).contains("github.com/miekg/pkcs11") {
+        tokens.drain(..).for_each(|token| move_into(&token, &mut orderers));
+    } else {
+        say_skipped("Fabric's orderer with a token: it is built without PKCS#11, and gets the same keys as files");
+    }
+    Some((orderers.started().await, tokens))
+}
+
+fn move_into(token: &Token, orderers: &mut Orderers) {
+    token.configure(orderers);
+    token.delete_keystore();
+}
+
+async fn replace_stock(fabric: &Fabric, keys: Keys) {
     if !fabric.programs.join("orderer").exists() || fabric.sample_file().is_none() {
         return say_skipped(&format!(
             "{TAKEOVER}: no program orderer, or FABRIC_CFG_PATH does not name its sample file"
         ));
     }
-    let mut orderers = Orderers::start_stock(fabric).await;
+    let started = match keys {
+        Keys::Cryptogen => Some((Orderers::start_stock(fabric).await, Vec::new())),
+        Keys::OpenSslAndTokens => start_with_other_keys(fabric).await,
+    };
+    let Some((mut orderers, tokens)) = started else { return };
     let osnadmin = Osnadmin::new(&fabric.programs, &orderers);
     for id in 1..=ORDERERS {
         let genesis = orderers.file("genesis.block");
@@ -141,6 +191,7 @@ async fn replace_stock(fabric: &Fabric) {
     sent.extend(orderers.order(1, 10).await);
     let height = one_chain(&orderers, &[1, 2, 3], &sent).await;
     peer.commits(0..=height - 1).await.unwrap();
+    tokens.iter().for_each(|token| move_into(token, &mut orderers));
     follow_the_manual(fabric, &mut orderers).await;
     let chain: Vec<Block> = FabricBlocks::open(&stock_chain(&orderers, 1)).collect::<Result<_, _>>().unwrap();
     assert_eq!(chain.len() as u64, height);
@@ -228,7 +279,7 @@ fn shell(fabric: &Fabric, orderers: &Orderers, id: u16, command: &str) -> String
 
 /// These nodes come to serve one chain, which a peer takes, with each of these envelopes once in it; says how many
 /// blocks it has. What signs its blocks may be any writer.
-async fn one_chain(orderers: &Orderers, ids: &[u16], sent: &[Bytes]) -> u64 {
+pub async fn one_chain(orderers: &Orderers, ids: &[u16], sent: &[Bytes]) -> u64 {
     let mut headers = Vec::new();
     for &id in ids {
         let mut chain = Vec::new();
@@ -278,6 +329,8 @@ fn stock_chain(orderers: &Orderers, id: u16) -> PathBuf {
 
 /// What a node says that comes late with a block that nobody else had.
 pub const IS_OTHERWISE: &str = "the other consenters went on with this channel before a block that is here";
+
+const OTHER_KEYS: &str = "taking over a network with keys from OpenSSL and in tokens";
 
 const TAKEOVER: &str = "taking the place of Fabric's own orderers";
 

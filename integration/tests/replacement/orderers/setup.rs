@@ -57,15 +57,21 @@ impl Orderers {
 
     /// Orderers of Fabric itself, with keys and a first block that its tools made. Their administrators come over TLS.
     pub async fn start_stock(fabric: &Fabric) -> Self {
+        Self::prepare_stock(fabric, |_| {}).await.started().await
+    }
+
+    /// The same without starting a node, and with keys that are changed before the first block is made.
+    pub async fn prepare_stock(fabric: &Fabric, change: impl FnOnce(&CryptoFolder)) -> Self {
         let place = Place::find().await;
         let crypto = cryptogen(&fabric.programs, place.folder.path()).unwrap();
+        change(&crypto);
         let genesis = match fabric.release {
             Release::V3 => place.genesis(&crypto, CHANNEL, 5),
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::One),
         };
         let stock = Some(fabric.programs.clone());
         let prepared = Self::prepare_at(place, (crypto, None), genesis, true);
-        Self { stock, sample_file: fabric.sample_file().unwrap(), ..prepared }.started().await
+        Self { stock, sample_file: fabric.sample_file().unwrap(), ..prepared }
     }
 
     /// Starts no node. Nodes are at and behind the port that this channel names, and have the keys of the test data.
@@ -87,7 +93,7 @@ impl Orderers {
         Self::prepare_at(place, (keys, None), genesis, false)
     }
 
-    async fn started(mut self) -> Self {
+    pub async fn started(mut self) -> Self {
         for id in 1..=ORDERERS {
             self.start_again(id).await;
         }
