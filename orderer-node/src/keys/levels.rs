@@ -199,7 +199,7 @@ mod tests {
         let verify = |level, of: &[usize]| {
             let consents = of.iter().map(|member| consents[*member].clone()).collect();
             let body = command::encode(&[Command::RaiseLevel { level, consents }]);
-            Rules::default().judge(
+            Rules::default().validate(
                 &body,
                 Client::Replica(ReplicaId(0)),
                 Some(levels.members()),
