@@ -99,7 +99,7 @@ fn unreadable_files_are_named() {
     assert!(error.contains("none/ordererOrganizations: No such file"), "{error}");
     fs::write(signcert(&crypto, 4), "not a certificate").unwrap();
     let error = reason(Network::read(&fabric(BFT), &crypto));
-    assert!(error.contains("o4.orderer.example.com-cert.pem: not a PEM encoded certificate"), "{error}");
+    assert!(error.contains("o4.orderer.example.com-cert.pem: no certificate in PEM or DER"), "{error}");
     fs::remove_file(signcert(&crypto, 4)).unwrap();
     let error = reason(Network::read(&fabric(BFT), &crypto));
     assert!(error.contains("signcerts: no certificate in this folder"), "{error}");
