@@ -136,7 +136,7 @@ impl OrderingGroup {
 
     /// The parameters that members and frontends compare in their handshakes.
     #[must_use]
-    pub fn terms(&self) -> HandshakeParameters {
+    pub fn handshake_parameters(&self) -> HandshakeParameters {
         HandshakeParameters { members: self.plain_id(), settings: self.settings().clone() }
     }
 

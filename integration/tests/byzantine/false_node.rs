@@ -63,7 +63,7 @@ impl FalseNode {
         let keyring = Arc::new(keyring(&config, &group));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: group.id(),
-            terms: group.terms(),
+            terms: group.handshake_parameters(),
             me,
             identity: server.clone(),
             binding: VoteBinding::sign(group.id(), me, &vote_key, identity.key()),

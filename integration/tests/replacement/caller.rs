@@ -60,7 +60,7 @@ impl Caller {
 
     /// A session as far as its hello.
     pub async fn greet(&self, credential: Credential) -> Call {
-        let (group, terms) = (self.group.id(), Box::new(self.group.terms()));
+        let (group, terms) = (self.group.id(), Box::new(self.group.handshake_parameters()));
         self.dial(ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms })).await
     }
 

@@ -149,7 +149,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let sessions = Arc::new(SessionHost {
         me,
         view,
-        parameters: group.terms(),
+        parameters: group.handshake_parameters(),
         group,
         members: setup.members,
         configured: watch::Sender::new(0),

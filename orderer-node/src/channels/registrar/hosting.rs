@@ -322,7 +322,7 @@ impl Hosting {
         keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
-            terms: ordering.terms(),
+            terms: ordering.handshake_parameters(),
             me,
             identity: setup.mesh_identity.clone(),
             binding,

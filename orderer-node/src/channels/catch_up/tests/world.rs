@@ -248,7 +248,7 @@ impl World {
         Arc::new(SessionHost {
             me: ReplicaId(replica),
             view: self.group.view().clone(),
-            parameters: self.group.terms(),
+            parameters: self.group.handshake_parameters(),
             group: Arc::clone(&self.group),
             members,
             configured: tokio::sync::watch::Sender::new(0),
