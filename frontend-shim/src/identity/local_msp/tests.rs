@@ -233,7 +233,8 @@ fn bundles_are_read_in_any_order_and_encoding() {
         Ok(certificates) => certificates.iter().flat_map(|der| der.to_vec()).collect(),
         Err(_) => key.serialize_der(),
     };
-    let forms: [&dyn Fn(&str) -> Vec<u8>; 4] = [
+    type Form<'a> = &'a dyn Fn(&str) -> Vec<u8>;
+    let forms: [Form<'_>; 4] = [
         &|pem| pem.into(),
         &|pem| format!("\u{feff}Bag Attributes\n{pem}the end").replace('\n', "\r\n").into(),
         &|pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
