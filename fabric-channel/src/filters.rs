@@ -24,6 +24,7 @@ use crate::config::channel_config::{ChannelConfig, ConsensusState};
 use crate::keys::public_key::Verification;
 use crate::limits::SIGNATURES_TOGETHER_MAX;
 use crate::msp::identity::Identity;
+use crate::msp::identity_error::IdentityError;
 use crate::policy::evaluation::Policy;
 use crate::policy::shortfall::Shortfall;
 use crate::x509::certificate::Certificate;
@@ -66,7 +67,18 @@ impl FilterReject {
 
 /// Why a policy is not satisfied, in Fabric's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unsatisfied(Shortfall);
+pub struct Unsatisfied {
+    shortfall: Box<Shortfall>,
+    idemix_msp: Option<String>,
+}
+
+impl Unsatisfied {
+    /// The MSP of the creator, if it is an Idemix MSP. Such a creator satisfies no policy here, whatever its rights.
+    #[must_use]
+    pub fn idemix_msp(&self) -> Option<&str> {
+        self.idemix_msp.as_deref()
+    }
+}
 
 /// The expiry of the creator's certificate, in seconds since 1970. None if the certificate does not parse; the policy
 /// rejects such a creator.
@@ -114,8 +126,8 @@ pub fn check_all(
 /// An envelope that has passed all filters but Writers. Its signature may still have to be verified.
 #[derive(Debug)]
 pub struct Unverified {
-    /// None if the creator cannot be read.
-    signer: Option<(Identity, Verification)>,
+    /// The creator, or why it cannot be read.
+    signer: Result<(Identity, Verification), IdentityError>,
 }
 
 /// As [`check`], without the last filter. Verifies the signature at once unless batch verification by
@@ -145,10 +157,10 @@ fn begin_with(
         }
         Err(_) => &nobody,
     };
-    let creator = config.msps().deserialise(&header.creator).ok();
+    let creator = config.msps().deserialise(&header.creator);
     if let Some(now) = now
         && config.bundle().orderer().is_some_and(|orderer| orderer.capabilities.has_expiry_check())
-        && end_of_certificate(creator.as_ref(), &header.creator).is_some_and(|end| end <= now)
+        && end_of_certificate(creator.as_ref().ok(), &header.creator).is_some_and(|end| end <= now)
     {
         return Err(FilterReject::Expired);
     }
@@ -160,7 +172,7 @@ fn begin_with(
 }
 
 impl Unverified {
-    fn new(creator: Option<Identity>, envelope: &Envelope) -> Self {
+    fn new(creator: Result<Identity, IdentityError>, envelope: &Envelope) -> Self {
         let signer = creator.map(|creator| {
             let verification = creator.begin_verifying(envelope.payload(), envelope.signature());
             (creator, verification)
@@ -171,13 +183,13 @@ impl Unverified {
     /// The claimed signer, if the channel's MSPs can deserialise it.
     #[must_use]
     pub fn creator(&self) -> Option<&Identity> {
-        self.signer.as_ref().map(|(creator, _)| creator)
+        self.signer.as_ref().ok().map(|(creator, _)| creator)
     }
 
     /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB
     /// until then: at most [`SIGNATURES_TOGETHER_MAX`] should exist at a time.
     pub fn verify_all<'a>(unverified: impl Iterator<Item = &'a mut Self>) {
-        let signers = unverified.filter_map(|unverified| unverified.signer.as_mut());
+        let signers = unverified.filter_map(|unverified| unverified.signer.as_mut().ok());
         Verification::finish_all(signers.map(|(_, verification)| verification));
     }
 
@@ -192,11 +204,15 @@ impl Unverified {
     }
 
     fn satisfies(self, policy: &Policy) -> Result<(), Unsatisfied> {
-        let signer = self.signer.and_then(|(identity, verification)| verification.verdict().ok().map(|()| identity));
+        let (signer, idemix_msp) = match self.signer {
+            Ok((identity, verification)) => (verification.verdict().ok().map(|()| identity), None),
+            Err(IdentityError::UnsupportedMsp(id)) => (None, Some(id)),
+            Err(_) => (None, None),
+        };
         if policy.is_satisfied_by(signer.as_slice()) {
             return Ok(());
         }
-        Err(Unsatisfied(policy.shortfall(signer.as_slice())))
+        Err(Unsatisfied { shortfall: policy.shortfall(signer.as_slice()).into(), idemix_msp })
     }
 }
 
@@ -222,7 +238,11 @@ pub fn check_size(config: &ChannelConfig, envelope: &Envelope) -> Result<(), Fil
 
 impl fmt::Display for Unsatisfied {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        if let Some(id) = &self.idemix_msp {
+            write!(formatter, "this orderer does not verify Idemix identities, such as those of MSP {id:?}; ")?;
+            formatter.write_str("sign with an X.509 identity: ")?;
+        }
+        match &*self.shortfall {
             Shortfall::Rule(_) => formatter.write_str("signature set did not satisfy policy"),
             Shortfall::SubPolicies { sub_policy, needed, satisfied, .. } => write!(
                 formatter,

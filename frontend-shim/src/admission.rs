@@ -15,6 +15,7 @@
 pub mod authentication;
 pub(crate) mod batch_queue;
 pub mod config_update;
+pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;
 pub(crate) mod update_tracker;
@@ -77,6 +78,9 @@ impl Refusal {
 
     /// The refusal for a filter's rejection, with `prefix` before its text.
     pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
+        if let FilterReject::NotAWriter(unsatisfied) = reject {
+            idemix::warn_of(unsatisfied);
+        }
         let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
         Self::new(status, format!("{prefix}{reject}"))
     }

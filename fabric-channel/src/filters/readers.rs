@@ -27,7 +27,7 @@ pub fn check_reader(config: &ChannelConfig, request: &Envelope) -> Result<(), Re
     // An unreadable header is treated as an empty creator.
     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
     let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;
-    let creator = config.msps().deserialise(creator).ok();
+    let creator = config.msps().deserialise(creator);
     Unverified::new(creator, request).satisfies(policy).map_err(ReaderReject::NotAReader)
 }
 

@@ -8,6 +8,7 @@ mod config_transactions;
 mod corpus;
 mod free_channel;
 mod genesis;
+mod idemix;
 mod join_blocks;
 mod known_identities;
 mod made_channel;

@@ -1,10 +1,11 @@
 //! Checks before each block that a request's creator may read it (docs/fabric-contract.md#deliver).
 
-use fabric_channel::filters;
+use fabric_channel::filters::{self, ReaderReject};
 use fabric_proto::Envelope;
 
 use super::reject::RequestReject;
 use crate::admission::authentication::Timing;
+use crate::admission::idemix;
 use crate::admission::pool::ValidationPool;
 use crate::channels::Channel;
 
@@ -43,7 +44,11 @@ impl Access {
                     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
                     filters::check_reader(&config, &request).map(|()| filters::expires_at(&config, creator))
                 });
-                let expires_at = evaluating.await.ok_or(RequestReject::Panicked)??;
+                let verdict = evaluating.await.ok_or(RequestReject::Panicked)?;
+                if let Err(ReaderReject::NotAReader(unsatisfied)) = &verdict {
+                    idemix::warn_of(unsatisfied);
+                }
+                let expires_at = verdict?;
                 *self.granted.insert(Grant { sequence, expires_at })
             }
         };
