@@ -32,9 +32,11 @@ mod weight;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Instant;
 
 use bytes::Bytes;
 use replica_host::disk::{DirDisk, Disk};
+use replica_host::histogram::{Distribution, Histogram};
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 
@@ -64,6 +66,7 @@ pub struct Ledger {
     certified: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
+    store_time: Histogram,
 }
 
 #[derive(Debug)]
@@ -128,6 +131,7 @@ impl Ledger {
             heights: watch::Sender::new(heights),
             certified: watch::Sender::new(heights.certified),
             damage: OnceLock::new(),
+            store_time: Histogram::default(),
         })
     }
 
@@ -147,6 +151,12 @@ impl Ledger {
     #[must_use]
     pub fn tip(&self) -> Option<Tip> {
         self.state().index.tip()
+    }
+
+    /// How long it took to write each block since the ledger was opened. Syncs come later and are not part of it.
+    #[must_use]
+    pub fn store_time(&self) -> Distribution {
+        self.store_time.read()
     }
 
     /// Subscribes to changes of both heights.
@@ -248,9 +258,11 @@ impl Ledger {
         if state.backlog.as_ref().is_some_and(|backlog| !backlog.agrees_with(tip)) {
             return Err(LedgerError::WrongTip { number });
         }
+        let since = Instant::now();
         let position = state.files.append(Kind::Block, number, encoded)?;
         state.index.append(position, tip);
         self.cache().insert(block);
+        self.store_time.observe(since.elapsed());
         Ok(())
     }
 

@@ -22,6 +22,10 @@ pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 /// Longest health check: the name of a service.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
+/// Health watches that one connection may have open; gRPC clients open one. They count among [`STREAMS_MAX`] too. A
+/// bound of their own for the whole process would let strangers make every client take it for unhealthy.
+pub const HEALTH_WATCHERS_PER_CONNECTION_MAX: usize = 32;
+
 /// Bytes of long messages that are under way, over all clients: announced and not whole, or not validated yet. Each
 /// reserves its whole length. Clients of one host have half. Of envelopes of 10 MB that is 25 at a time; the nodes
 /// acknowledge 6 at a time.
@@ -55,8 +59,8 @@ pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(1
 /// each transaction.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
-/// Client connections that a process has open at a time, if it may open twice as many files. Idle ones are evicted for
-/// new ones.
+/// Client connections that a process has open at a time, unless the operator sets another bound, and if it may open
+/// twice as many files. Idle ones are evicted for new ones.
 pub const CONNECTIONS_MAX: usize = 8_192;
 
 /// Streams that a process serves at a time, half of them for one host; further ones are refused as unavailable. Each

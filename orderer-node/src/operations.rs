@@ -10,6 +10,7 @@ pub mod hand_over;
 mod health;
 pub mod http_server;
 pub mod logging;
+mod measurements;
 mod metrics;
 mod page;
 mod report;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 pub use self::health::{Component, FailedCheck, health, readiness};
+pub use self::measurements::{ChannelMeasurements, GroupMeasurements, Measurements};
 pub use self::metrics::render;
 pub use self::report::CertificateEnd;
 pub use self::routes::router;

@@ -12,6 +12,7 @@ pub mod checkpoint;
 mod deprecated;
 pub mod disk;
 mod fault;
+pub mod histogram;
 pub mod journal;
 pub mod keys;
 pub mod log;

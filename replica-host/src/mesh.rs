@@ -205,7 +205,7 @@ impl MeshHandle {
         self.shared
             .peers
             .values()
-            .map(|peer| peer.meter.counters(peer.replica, peer.addresses(), peer.outbox.bytes()))
+            .map(|peer| peer.meter.counters(peer.replica, peer.addresses(), &peer.outbox))
             .collect()
     }
 

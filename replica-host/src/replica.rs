@@ -16,6 +16,7 @@ mod drop_pace;
 mod effects;
 mod inbound;
 pub mod misbehaviour;
+pub mod observation;
 pub mod own_requests;
 pub mod own_votes;
 pub mod past;
@@ -44,6 +45,7 @@ use self::disk_thread::{DiskMetrics, DiskThread};
 use self::effects::{Inputs, Performer};
 use self::inbound::Inbound;
 use self::misbehaviour::MisbehaviourCounts;
+use self::observation::{Observer, ProtocolMetrics};
 use self::own_requests::OwnRequests;
 use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
@@ -106,6 +108,8 @@ pub struct ReplicaHandle<C> {
     pub misbehaviour: Arc<MisbehaviourCounts>,
     /// How late the votes of the others are.
     pub vote_arrivals: Arc<VoteArrivals>,
+    /// Latencies and counts of the protocol.
+    pub protocol: Arc<ProtocolMetrics>,
     /// Counters of the journal.
     pub disk: Arc<DiskMetrics>,
     /// The checkpoints on disk.
@@ -145,6 +149,7 @@ pub async fn start<A: Application>(
         status,
         misbehaviour: Arc::default(),
         vote_arrivals: Arc::default(),
+        protocol: Arc::default(),
         disk: disk_thread.metrics(),
         checkpoints: Arc::new(checkpoints),
         damage: Arc::default(),
@@ -163,6 +168,7 @@ pub async fn start<A: Application>(
         serving: Serving::new(mesh.clone(), decisions, Arc::clone(checkpoints), damage, clock.clone(), budget),
         checkpointing,
         misbehaviour: Arc::clone(&handle.misbehaviour),
+        observer: Observer::new(Arc::clone(&handle.protocol)),
         own_requests: OwnRequests::new(me, session_of_now()),
         transferring: InstanceId(0),
         progress: Progress::new(handle.status.clone()),

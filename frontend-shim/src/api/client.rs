@@ -14,6 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
 use crate::api::service::{BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH};
+use crate::channels::traffic::Method;
 use crate::limits::MESSAGE_BYTES_MAX;
 
 /// A client over a connection. Clones share it.
@@ -67,6 +68,24 @@ impl AtomicBroadcastClient {
         self.ready().await?;
         let path = PathAndQuery::from_static(HEALTH_CHECK_PATH);
         Ok(self.grpc.unary(Request::new(request), path, RawCodec).await?.into_inner())
+    }
+
+    /// Asks for the health of all services; the answer is an encoded `HealthListResponse`.
+    ///
+    /// # Errors
+    /// The connection or the call failed with this gRPC status.
+    pub async fn list_health(&mut self) -> Result<Bytes, Status> {
+        self.ready().await?;
+        let path = PathAndQuery::from_static(Method::HealthList.path());
+        Ok(self.grpc.unary(Request::new(Bytes::new()), path, RawCodec).await?.into_inner())
+    }
+
+    /// Watches the health of a service: an encoded `HealthCheckRequest` out, encoded `HealthCheckResponse`s in.
+    ///
+    /// # Errors
+    /// The connection or the call failed with this gRPC status.
+    pub async fn watch_health(&mut self, request: Bytes) -> Result<Streaming<Bytes>, Status> {
+        self.stream(Method::HealthWatch.path(), futures::stream::iter([request])).await
     }
 
     async fn stream(

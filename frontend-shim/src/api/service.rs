@@ -23,11 +23,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
-use futures::stream::{Stream, StreamExt};
+use futures::stream::{Stream, StreamExt, TryStreamExt as _};
 use http_body_util::StreamBody;
+use hyper::StatusCode;
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::{Method, StatusCode};
 use prost::Message as _;
 use replica_host::net::descriptors;
 use replica_host::stages::Stage;
@@ -46,7 +46,7 @@ use crate::api::grpc_frame::put_frame;
 use crate::api::throttle::Throttle;
 pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::channels::Channels;
-use crate::channels::traffic::Counters;
+use crate::channels::traffic::{CountedCall, Counters, Method};
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
 };
@@ -76,7 +76,16 @@ pub struct ServiceLimits {
 
 impl Default for ServiceLimits {
     fn default() -> Self {
-        let open_max = descriptors::connections(CONNECTIONS_MAX);
+        Self::for_connections(CONNECTIONS_MAX)
+    }
+}
+
+impl ServiceLimits {
+    /// The limits of a process that has at most so many connections of clients open, or half as many as it may have
+    /// files.
+    #[must_use]
+    pub fn for_connections(connections_max: usize) -> Self {
+        let open_max = descriptors::connections(connections_max);
         // The rest is for connections that wait until an idle one has ended.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
@@ -134,8 +143,8 @@ impl Service {
         self
     }
 
-    /// Limits the rate of clients with a certificate. Their connections identify them, see
-    /// [`ClientConnection::over_tls`].
+    /// Limits the rate of clients that show a certificate. Their connections identify them, see
+    /// [`ClientConnection::throttled_as`].
     #[must_use]
     pub fn throttling(mut self, throttling: Throttling) -> Self {
         self.throttle = Some(Arc::new(Throttle::new(throttling)));
@@ -173,38 +182,46 @@ impl Service {
             *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
             return Ok(response);
         }
-        let (sender, authorisation) = (connection.sender.clone(), connection.sender.authorisation.clone());
-        let Some(stream) = self.connections.open_stream(connection).await else {
+        let Some(method) = Method::ALL.into_iter().find(|method| method.path() == request.uri().path()) else {
+            return Ok(tonic::Status::unimplemented("unknown service or method").into_http());
+        };
+        let counts = self.counters.calls_of(method);
+        let mut call = CountedCall::begin(Arc::clone(&counts));
+        let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
+            call.end(tonic::Code::Unavailable);
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
-        let (parts, body) = request.into_parts();
-        let bytes_max = self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX);
-        let messages = |useful| Messages::new(body, Bounds { bytes_max, useful }, sender, self.messages);
-        Ok(match parts.uri.path() {
-            BROADCAST_PATH => {
-                let messages = messages(Useful::Envelope(self.channels));
-                match self.throttle.zip(client.throttled_as) {
-                    Some((throttle, sender)) => {
-                        let messages = Box::pin(throttle.slow(messages, sender));
-                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
-                        stream_response(Stage::Admission.follow_stream(answers), stream)
-                    }
-                    None => {
-                        let answers = coalesce(self.broadcast.answer_received(messages, authorisation));
-                        stream_response(Stage::Admission.follow_stream(answers), stream)
-                    }
-                }
+        let useful = match method {
+            Method::Broadcast => Useful::Envelope(self.channels),
+            Method::Deliver => Useful::UpTo(DELIVER_REQUEST_BYTES_MAX),
+            Method::HealthCheck | Method::HealthList | Method::HealthWatch => Useful::UpTo(HEALTH_REQUEST_BYTES_MAX),
+        };
+        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
+        let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
+        let messages = Messages::new(request.into_body(), bounds, connection.sender.clone(), self.messages);
+        let messages = messages.inspect_ok(move |_| received.on_received());
+        let count_sent = move |_: &Bytes| sent.on_sent();
+        let authorisation = connection.sender.authorisation.clone();
+        Ok(match method {
+            Method::Broadcast => {
+                let messages = match self.throttle.zip(client.throttled_as) {
+                    Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
+                    None => messages.right_stream(),
+                };
+                let answers = self.broadcast.answer_received(messages, authorisation).inspect_ok(count_sent);
+                stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call)
             }
-            DELIVER_PATH => {
-                let messages = messages(Useful::UpTo(DELIVER_REQUEST_BYTES_MAX));
+            Method::Deliver => {
                 let blocks =
                     self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
-                stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks)), stream)
+                stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)), stream, call)
             }
-            HEALTH_CHECK_PATH => {
-                stream_response(health::answer(messages(Useful::UpTo(HEALTH_REQUEST_BYTES_MAX))), stream)
+            Method::HealthCheck => stream_response(health::check(messages).inspect_ok(count_sent), stream, call),
+            Method::HealthList => stream_response(health::list(messages).inspect_ok(count_sent), stream, call),
+            Method::HealthWatch => {
+                let statuses = health::watch(messages, Arc::clone(&connection.watchers));
+                stream_response(statuses.inspect_ok(count_sent), stream, call)
             }
-            _ => tonic::Status::unimplemented("unknown service or method").into_http(),
         })
     }
 }
@@ -230,6 +247,7 @@ fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>>) -> impl Stream<It
 fn stream_response(
     messages: impl Stream<Item = Result<Bytes, tonic::Status>> + Send + 'static,
     stream: OpenStream,
+    mut call: CountedCall,
 ) -> Response {
     let ending = futures::stream::once(async { Err(tonic::Status::ok("")) });
     // The first status ends the stream: an error from inside, or the final OK.
@@ -240,6 +258,7 @@ fn stream_response(
         }
         let frame = item.map(Frame::data).or_else(|status| {
             *is_over = true;
+            call.end(status.code());
             let mut trailers = hyper::HeaderMap::new();
             status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
         });
@@ -252,17 +271,18 @@ fn stream_response(
 
 fn is_grpc(request: &hyper::Request<Incoming>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE);
-    request.method() == Method::POST && content_type.is_some_and(|value| value.as_bytes().starts_with(GRPC.as_bytes()))
+    request.method() == hyper::Method::POST
+        && content_type.is_some_and(|value| value.as_bytes().starts_with(GRPC.as_bytes()))
 }
 
 type Response = hyper::Response<Body>;
 
 /// Path of Broadcast.
-pub const BROADCAST_PATH: &str = "/orderer.AtomicBroadcast/Broadcast";
+pub const BROADCAST_PATH: &str = Method::Broadcast.path();
 /// Path of Deliver.
-pub const DELIVER_PATH: &str = "/orderer.AtomicBroadcast/Deliver";
+pub const DELIVER_PATH: &str = Method::Deliver.path();
 /// Path of the health check.
-pub const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
+pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
 const GRPC: &str = "application/grpc";
 /// The most answers that are joined into one piece.
 const COALESCED_MAX: usize = 256;

@@ -4,8 +4,10 @@
 //! so clients cannot create labels. Counting is a few atomic additions and decides nothing. [`Counters::traffic`]
 //! returns all counts as plain values.
 
+mod calls;
 mod counters;
 mod histogram;
+mod production;
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,11 +15,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fabric_proto::common::{HeaderType, Status};
+use replica_host::histogram::Histogram;
 use serde::Serialize;
 
+pub(crate) use self::calls::{CallCounts, CountedCall};
+pub use self::calls::{CallSnapshot, Method};
 pub use self::counters::{Counters, CountersReport};
-use self::histogram::Histogram;
 pub use self::histogram::{BOUNDS_MICROS, HistogramSnapshot};
+pub use self::production::{Production, ProductionSnapshot};
 use crate::channels::Channel;
 
 /// The counts of one channel. They begin anew when a channel is removed and joined again.
@@ -29,6 +34,7 @@ pub struct ChannelTraffic {
     deliver_requests_succeeded: AtomicU64,
     deliver_requests_failed: AtomicU64,
     deliver_blocks_sent: AtomicU64,
+    production: Production,
 }
 
 /// Messages of one type that were answered with one status.
@@ -82,6 +88,12 @@ pub struct BroadcastSnapshot {
 }
 
 impl ChannelTraffic {
+    /// The counts of the blocks that a node of this process cuts.
+    #[must_use]
+    pub const fn production(&self) -> &Production {
+        &self.production
+    }
+
     pub(crate) fn on_broadcast_answered(&self, header_type: Option<i32>, status: Status, times: BroadcastTimes) {
         let known = |header_type| MESSAGE_TYPES.iter().position(|known| i32::from(*known) == header_type);
         let message_type = header_type.and_then(known).unwrap_or(MESSAGE_TYPES.len());
@@ -108,8 +120,8 @@ impl ChannelTraffic {
             message_type,
             status,
             processed: load(&counts.processed),
-            validate_duration: counts.validate.snapshot(),
-            enqueue_duration: counts.enqueue.snapshot(),
+            validate_duration: counts.validate.read().into(),
+            enqueue_duration: counts.enqueue.read().into(),
         });
         TrafficSnapshot {
             channel: channel.to_owned(),

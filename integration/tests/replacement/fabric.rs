@@ -2,6 +2,7 @@
 
 mod block_validation;
 mod consenters;
+mod metrics;
 mod osnadmin;
 mod real_peer;
 mod real_succession;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;
-use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
+use mod_smart::{Decision, Epoch, Event, Regency, ReplicaId, Tentative};
 use replica_host::replica::clock::Clock;
 use replica_host::stages::Stage;
 use tokio::sync::mpsc;
@@ -120,6 +120,7 @@ impl Application {
                 Err(fault) => self.leave_other_chain(id, channel, fault)?,
             }
         }
+        self.note_checkpoint();
         self.timers = CutTimers::of(&self.ordering, self.clock.now());
         self.in_force.set_rules(self.ordering.rules());
         Ok(())
@@ -221,9 +222,12 @@ impl Application {
                 Output::LeftOver { channel, sequence, envelopes } => {
                     self.resubmissions.take(channel, sequence, envelopes);
                 }
-                Output::Block(block) => self.on_block(block).await?,
+                Output::Block(block) => self.on_block(block, decision.epoch).await?,
                 Output::Configured { channel, config } => self.on_configured(&channel, config),
                 Output::CutOpened { channel, number, timeout } => {
+                    if let Some(joined) = self.channels.get(&channel) {
+                        joined.served.traffic().production().on_cut_opened(number, Instant::now().into_std());
+                    }
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
@@ -288,6 +292,13 @@ impl Application {
         let channels = self.channels.list();
         let open = channels.iter().filter_map(|(id, channel)| Some((channel, self.ordering.tip(id)?)));
         open.map(|(channel, tip)| (Arc::clone(channel), tip.number + 1)).collect()
+    }
+
+    /// Tells the metrics that the present state is that of a checkpoint.
+    pub(crate) fn note_checkpoint(&self) {
+        for (channel, height) in self.ledgers() {
+            channel.served.traffic().production().on_checkpoint(height - 1);
+        }
     }
 
     /// When the next local timer of an open cut fires.
@@ -367,7 +378,7 @@ impl Application {
     }
 
     /// Replayed blocks that are stored already must be the same ones; new ones are signed and stored.
-    async fn on_block(&mut self, block: CutBlock) -> Result<(), Fault> {
+    async fn on_block(&mut self, block: CutBlock, epoch: Epoch) -> Result<(), Fault> {
         self.counts.blocks += 1;
         self.counts.envelopes += block.data.len() as u64;
         let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
@@ -379,6 +390,7 @@ impl Application {
             }
             return Ok(());
         }
+        channel.served.traffic().production().on_block(&block, epoch, Instant::now().into_std());
         let job = SigningJob { block, channel, finality: Finality::Decided };
         self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))
     }

@@ -76,6 +76,7 @@ impl replica_host::Application for OrderingService {
 
     /// Waits until every block that was cut is in its ledger, and the envelopes of moved channels are resubmitted.
     fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
+        self.application.note_checkpoint();
         let (ledgers, resubmissions) = (self.application.ledgers(), self.application.resubmissions().clone());
         let taken = resubmissions.taken();
         Box::pin(async move {

@@ -4,11 +4,16 @@
 //! Fabric's orderer does not tell begins with `ordering_`. Labels of channels are those of channels joined here, labels
 //! of nodes those of consenters, so there is a bound on every family.
 
+mod calls;
 mod channels;
+mod cluster;
+mod etcdraft;
 pub(super) mod families;
 mod frontend;
 mod groups;
 mod mesh;
+mod ordered;
+mod smartbft;
 mod stages;
 mod surroundings;
 
@@ -26,9 +31,14 @@ pub(super) fn families(snapshot: &Snapshot) -> Families {
     let mut families = Families::default();
     surroundings::render(&mut families, snapshot);
     channels::render(&mut families, snapshot);
+    let ordered = ordered::channels(snapshot);
+    etcdraft::render(&mut families, &ordered);
+    smartbft::render(&mut families, &ordered);
+    cluster::render(&mut families, &ordered);
     groups::render(&mut families, &snapshot.node.groups);
     mesh::render(&mut families, &snapshot.node);
     frontend::render(&mut families, &snapshot.node);
+    calls::render(&mut families, &snapshot.measurements.calls);
     stages::render(&mut families, &snapshot.node.stages);
     families
 }

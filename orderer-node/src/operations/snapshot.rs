@@ -8,10 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric_channel::{Certificate, CertificateError};
 use fabric_proto::ChannelId;
+use nix::sys::resource::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
 use crate::operations::logging::LogCounts;
+use crate::operations::measurements::Measurements;
 use crate::operations::status::{NodeReport, NodeStatus};
 
 /// A node at one moment.
@@ -23,6 +25,8 @@ pub struct Snapshot {
     pub started: SystemTime,
     /// The node's status report.
     pub node: NodeReport,
+    /// What only the metrics show.
+    pub measurements: Measurements,
     /// What its channels are to it. Labels of channels come from here and from the report only, never from clients.
     pub channels: Vec<ChannelInfo>,
     /// Why channels have failed.
@@ -81,6 +85,10 @@ pub struct ProcessFigures {
     pub resident_bytes: u64,
     /// Files and sockets open.
     pub open_files: u64,
+    /// How many may be open.
+    pub open_files_max: u64,
+    /// Bytes of address space in use.
+    pub virtual_bytes: u64,
 }
 
 impl DiskSpace {
@@ -99,10 +107,13 @@ impl ProcessFigures {
     #[must_use]
     pub fn own() -> Option<Self> {
         let status = std::fs::read_to_string("/proc/self/status").ok()?;
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-        let kib: u64 = resident.trim().strip_suffix(" kB")?.trim().parse().ok()?;
+        let bytes = |key: &str| {
+            let value = status.lines().find_map(|line| line.strip_prefix(key))?;
+            Some(value.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()? * 1024)
+        };
+        let (open_files_max, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
         let open_files = std::fs::read_dir("/proc/self/fd").ok()?.count() as u64;
-        Some(Self { resident_bytes: kib * 1024, open_files })
+        Some(Self { resident_bytes: bytes("VmRSS:")?, open_files, open_files_max, virtual_bytes: bytes("VmSize:")? })
     }
 }
 
@@ -169,6 +180,11 @@ impl NodeObserver {
         Self { status, registrar, surroundings, started: SystemTime::now() }
     }
 
+    /// The certificates of the node.
+    pub(crate) fn certificates(&self) -> &[WatchedCertificate] {
+        &self.surroundings.certificates
+    }
+
     fn channels(&self, node: &NodeReport) -> Vec<ChannelInfo> {
         match &self.registrar {
             Some(registrar) => registrar.list().iter().filter_map(|id| registrar.info(id)).collect(),
@@ -220,6 +236,7 @@ impl Observed for NodeObserver {
             failures: self.failures(),
             consenter_certificates: self.consenter_certificates(),
             node,
+            measurements: Measurements::of(&self.status),
             certificates: self.surroundings.certificates.clone(),
             disk: self.surroundings.disk(),
             journal_disk: self.surroundings.journal_disk(),
@@ -247,6 +264,9 @@ mod tests {
     #[test]
     fn the_system_tells_what_this_process_takes_and_what_the_disk_has() {
         assert!(ProcessFigures::own().is_some_and(|own| own.resident_bytes > 1 << 20 && own.open_files > 2));
+        let has_room =
+            |own: ProcessFigures| own.open_files < own.open_files_max && own.resident_bytes < own.virtual_bytes;
+        assert!(ProcessFigures::own().is_some_and(has_room));
         let certificates = Vec::new();
         let here = Surroundings { data_dir: ".".into(), journal_dir: None, disk_free_min_bytes: 0, certificates };
         assert!(here.disk().is_some_and(|disk| disk.total_bytes > disk.free_bytes && disk.total_bytes > 1 << 20));

@@ -105,6 +105,11 @@ impl Told {
                     let each =
                         family.samples.iter().map(|(_, sample)| format!("{}:{}|g\n", name(sample), sample.value));
                     lines.extend(each);
+                    if family.name == VERSION {
+                        // Fabric's name has no namespace. The first release gave it one, so both are sent.
+                        let each = family.samples.iter().map(|(_, sample)| with_labels(VERSION.to_owned(), sample));
+                        lines.extend(each.map(|name| format!("{prefix}{separator}{name}:1|g\n")));
+                    }
                 }
                 Kind::Counter => {
                     for (_, sample) in &family.samples {
@@ -154,7 +159,10 @@ fn name_of(family: &str, sample: &Sample) -> String {
         let rest = family.strip_prefix(namespace)?.strip_prefix('_')?;
         Some(format!("{}.{rest}", namespace.replace('_', ".")))
     });
-    let mut name = found.unwrap_or_else(|| family.replacen('_', ".", 1));
+    with_labels(found.unwrap_or_else(|| family.replacen('_', ".", 1)), sample)
+}
+
+fn with_labels(mut name: String, sample: &Sample) -> String {
     for (_, value) in &sample.labels {
         name.push('.');
         name.push_str(&value.replace(|c: char| matches!(c, '.' | '|' | ':') || c.is_whitespace(), "_"));
@@ -163,7 +171,10 @@ fn name_of(family: &str, sample: &Sample) -> String {
 }
 
 /// Namespaces of Fabric that have two parts; the others are what comes before the first underscore.
-const NAMESPACES: [&str; 3] = ["cluster_comm", "consensus_BFT", "grpc_comm"];
+const NAMESPACES: [&str; 6] =
+    ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "grpc_comm", "grpc_server"];
+
+const VERSION: &str = "fabric_version";
 
 /// What a packet of Ethernet has room for, with IPv6 and UDP in it.
 const DATAGRAM_BYTES_MAX: usize = 1432;

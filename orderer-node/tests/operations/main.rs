@@ -9,6 +9,7 @@ mod http;
 mod configs;
 mod endpoint;
 mod exposition;
+mod fabric_metrics;
 mod metrics;
 mod node;
 mod readiness;

@@ -87,6 +87,7 @@ fn figures_that_operators_lack_elsewhere_are_told_as_well() {
 fn a_node_without_channels_exposes_the_same_families() {
     let mut bare = well();
     bare.channels.clear();
+    bare.measurements.channels.clear();
     bare.consenter_certificates.clear();
     (bare.disk, bare.journal_disk) = (None, None);
     bare.process = None;

@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fabric_proto::ChannelId;
+use frontend_shim::channels::traffic::{CallSnapshot, Method, ProductionSnapshot};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 use frontend_shim::process::status::{ChannelReport, CountersReport, StatusReport};
+use mod_smart::Epoch;
 use orderer_node::channels::catch_up::CatchUpReport;
 use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::execution::application::ApplicationCounts;
@@ -15,11 +17,14 @@ use orderer_node::operations::status::{
     GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
 };
 use orderer_node::operations::{
-    self, ConsenterCertificate, DiskSpace, LogSpec, Observed, Operations, ProcessFigures, Snapshot, Version,
-    WatchedCertificate,
+    self, ChannelMeasurements, ConsenterCertificate, DiskSpace, GroupMeasurements, LogSpec, Measurements, Observed,
+    Operations, ProcessFigures, Snapshot, Version, WatchedCertificate,
 };
+use replica_host::histogram::{Distribution, Histogram};
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
+use replica_host::replica::disk_thread::DiskFigures;
+use replica_host::replica::observation::ProtocolFigures;
 use replica_host::stages::{StageFigures, StageReport};
 use tokio_util::sync::CancellationToken;
 
@@ -92,6 +97,7 @@ pub fn well() -> Snapshot {
         time,
         started: SystemTime::UNIX_EPOCH + Duration::from_secs(NOW - 3_600),
         node: report(),
+        measurements: measurements(),
         channels: vec![channel("mychannel", 42), channel("other", 1)],
         failures: std::collections::BTreeMap::new(),
         certificates: vec![
@@ -107,7 +113,12 @@ pub fn well() -> Snapshot {
         disk: Some(DiskSpace { free_bytes: 50 << 30, total_bytes: 100 << 30 }),
         journal_disk: Some(DiskSpace { free_bytes: 5 << 30, total_bytes: 8 << 30 }),
         log: orderer_node::operations::logging::LogCounts::default(),
-        process: Some(ProcessFigures { resident_bytes: 300 << 20, open_files: 64 }),
+        process: Some(ProcessFigures {
+            resident_bytes: 300 << 20,
+            open_files: 64,
+            open_files_max: 1_024,
+            virtual_bytes: 1 << 30,
+        }),
         disk_free_min_bytes: 1 << 30,
     }
 }
@@ -115,6 +126,51 @@ pub fn well() -> Snapshot {
 pub fn channel(name: &str, height: u64) -> ChannelInfo {
     let id = ChannelId::new(name).unwrap();
     ChannelInfo { id, relation: ConsensusRelation::Consenter, status: ChannelStatus::Active, height }
+}
+
+/// Durations of so many milliseconds.
+pub fn took(milliseconds: &[u64]) -> Distribution {
+    let histogram = Histogram::default();
+    milliseconds.iter().for_each(|ms| histogram.observe(Duration::from_millis(*ms)));
+    histogram.read()
+}
+
+/// `mychannel` is of type BFT, `other` of type etcdraft.
+fn measurements() -> Measurements {
+    let production = ProductionSnapshot {
+        blocks: 40,
+        config_blocks: 2,
+        envelopes: 390,
+        bytes: 39_000,
+        envelopes_last: 7,
+        epoch: Epoch(5),
+        blocks_in_epoch: 11,
+        checkpointed: 30,
+        fill_time: took(&[20, 2_000]),
+    };
+    let bft = ChannelMeasurements {
+        channel: "mychannel".to_owned(),
+        is_etcdraft: false,
+        height: 42,
+        production,
+        store_time: took(&[12]),
+    };
+    let etcdraft =
+        ChannelMeasurements { channel: "other".to_owned(), is_etcdraft: true, height: 1, ..Default::default() };
+    let calls = |method| CallSnapshot {
+        method,
+        begun: 3,
+        messages_received: 50,
+        messages_sent: 49,
+        ended: vec![("Canceled", took(&[40, 60]))],
+    };
+    let group = GroupMeasurements {
+        group: "0123456789abcdef".to_owned(),
+        regency_begun: 5,
+        protocol: ProtocolFigures { requests_held: 94, decision_latency: took(&[8]), ..Default::default() },
+        journal: DiskFigures { sync_time: took(&[2, 3, 70]), segments: 6, ..Default::default() },
+    };
+    Measurements { calls: Method::ALL.map(calls).into(), channels: vec![bft, etcdraft], groups: vec![group] }
 }
 
 fn report() -> NodeReport {
@@ -206,6 +262,9 @@ fn group() -> GroupReport {
         bytes_in: 9_900,
         dropped: 1,
         queued_bytes: 2_048,
+        queued_frames: 8,
+        queued_frames_max: 512,
+        write_time: took(&[1, 30]),
         rejects: [("garbage", 1)].into(),
         refused: None,
     };

@@ -58,6 +58,12 @@ async fn a_server_over_udp_is_told_everything_under_fabrics_names_and_of_counts_
     for (name, value) in [
         ("orderer1.ledger.blockchain_height.mychannel", "42|g"),
         ("orderer1.consensus.BFT.leader_id.mychannel", "2|g"),
+        ("orderer1.fabric_version.1_2_3", "1|g"),
+        ("orderer1.consensus.etcdraft.cluster_size.other", "4|g"),
+        ("orderer1.consensus.smartbft.view_count_txs_all.mychannel", "390|c"),
+        ("orderer1.cluster.comm.egress_queue_length.o2_example_com_7050.consensus.other", "8|g"),
+        ("orderer1.grpc.server.stream_requests_completed.orderer_AtomicBroadcast.Deliver.Canceled", "2|c"),
+        ("orderer1.ledger.blockstorage_commit_time.mychannel", "0.012000000|ms"),
         ("orderer1.grpc.comm.conn_opened", "7|c"),
         ("orderer1.deliver.streams_opened", "9|c"),
         ("orderer1.ordering.disk_free_bytes", "53687091200|g"),

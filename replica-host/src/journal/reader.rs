@@ -37,6 +37,13 @@ impl JournalReader {
         self.shared.index().last()
     }
 
+    /// How many segment files the journal has.
+    #[must_use]
+    pub fn segments(&self) -> u32 {
+        let index = self.shared.index();
+        (index.committed.0 + 1).saturating_sub(index.first())
+    }
+
     /// Is this checkpoint's mark in the committed part that is still kept?
     #[must_use]
     pub fn has_mark(&self, instance: InstanceId) -> bool {

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use serde::Serialize;
 
 use mod_smart::ReplicaId;
+
+use crate::histogram::{Distribution, Histogram};
+use crate::net::outbox::Outbox;
 
 /// Figures of the links with one peer since the mesh was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,6 +39,13 @@ pub struct PeerCounters {
     pub dropped: u64,
     /// Bytes that wait to be sent.
     pub queued_bytes: u64,
+    /// Frames that wait to be sent.
+    pub queued_frames: u64,
+    /// Frames that may wait.
+    pub queued_frames_max: u64,
+    /// How long each write of consensus frames took.
+    #[serde(skip)]
+    pub write_time: Distribution,
     /// What was not accepted from it, by reason.
     pub rejects: BTreeMap<&'static str, u64>,
     /// Why it last refused a link, if none has come up since.
@@ -62,6 +73,7 @@ pub(super) struct Meter {
     frames_in: AtomicU64,
     bytes_in: AtomicU64,
     dropped: AtomicU64,
+    write_time: Histogram,
     rejects: Mutex<BTreeMap<&'static str, u64>>,
     refused: Mutex<Option<String>>,
 }
@@ -99,7 +111,8 @@ impl Meter {
         self.heard.load(Ordering::Relaxed) > 0
     }
 
-    pub(super) fn on_sent(&self, frames: u64, bytes: u64) {
+    pub(super) fn on_sent(&self, frames: u64, bytes: u64, took: Duration) {
+        self.write_time.observe(took);
         add(&self.frames_out, frames);
         add(&self.bytes_out, bytes);
     }
@@ -117,7 +130,8 @@ impl Meter {
         *self.rejects.lock().unwrap_or_else(PoisonError::into_inner).entry(reason).or_default() += 1;
     }
 
-    pub(super) fn counters(&self, replica: ReplicaId, address: String, queued_bytes: usize) -> PeerCounters {
+    pub(super) fn counters(&self, replica: ReplicaId, address: String, outbox: &Outbox) -> PeerCounters {
+        let (queued_frames, queued_frames_max) = outbox.occupancy();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         PeerCounters {
             replica: replica.0,
@@ -131,7 +145,10 @@ impl Meter {
             frames_in: read(&self.frames_in),
             bytes_in: read(&self.bytes_in),
             dropped: read(&self.dropped),
-            queued_bytes: queued_bytes as u64,
+            queued_bytes: outbox.bytes() as u64,
+            queued_frames: queued_frames as u64,
+            queued_frames_max: queued_frames_max as u64,
+            write_time: self.write_time.read(),
             rejects: self.rejects.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             refused: self.refused.lock().unwrap_or_else(PoisonError::into_inner).clone(),
         }

@@ -182,9 +182,9 @@ async fn write_frames<W: AsyncWrite + Unpin>(
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
         // A vote key goes before the proofs that need it.
         frames.splice(..0, gossip.new_vote_keys());
-        let writing = write_all(&mut writer, frames);
+        let (writing, since) = (write_all(&mut writer, frames), Instant::now());
         match timeout(shared.limits.write_time_max(bytes), writing).await {
-            Ok(Ok(())) if is_consensus => peer.meter.on_sent(count as u64, bytes as u64),
+            Ok(Ok(())) if is_consensus => peer.meter.on_sent(count as u64, bytes as u64, since.elapsed()),
             Ok(Ok(())) => {}
             Ok(Err(error)) => return error.into(),
             Err(_) => return LinkEnd::Silent,

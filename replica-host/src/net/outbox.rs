@@ -98,6 +98,12 @@ impl Outbox {
         self.lock().bytes
     }
 
+    /// How many frames wait, and how many may.
+    #[must_use]
+    pub fn occupancy(&self) -> (usize, usize) {
+        (self.lock().frames.len(), self.frames_max)
+    }
+
     /// The next frame, without waiting.
     pub fn pop(&self) -> Option<Bytes> {
         let mut queue = self.lock();
@@ -167,7 +173,7 @@ mod tests {
         assert_eq!(outbox.push(frame(2, 15)), Ok(()));
         assert_eq!(outbox.push(frame(3, 15)), Err(Full), "60 bytes");
         assert_eq!(outbox.push_over_oldest(frame(3, 15)), 1);
-        assert_eq!(outbox.bytes(), 40);
+        assert_eq!((outbox.bytes(), outbox.occupancy()), (40, (2, 3)));
         assert_eq!(outbox.push_over_oldest(frame(4, 200)), 2, "alone, even a large one is taken");
         assert_eq!(outbox.push(frame(5, 0)), Err(Full));
         assert_eq!(outbox.pop().unwrap()[4], 4);

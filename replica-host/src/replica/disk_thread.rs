@@ -17,6 +17,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::histogram::{Distribution, Histogram};
 use crate::journal::limits::{BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX};
 use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
@@ -61,6 +62,8 @@ pub struct DiskMetrics {
     bytes: AtomicU64,
     sync_last_ns: AtomicU64,
     sync_total_ns: AtomicU64,
+    sync_time: Histogram,
+    segments: AtomicU64,
 }
 
 /// A reading of [`DiskMetrics`].
@@ -78,6 +81,10 @@ pub struct DiskFigures {
     pub sync_last: Duration,
     /// How long all syncs took together.
     pub sync_total: Duration,
+    /// How long each of them took.
+    pub sync_time: Distribution,
+    /// The files of the journal, as of the last commit.
+    pub segments: u64,
 }
 
 impl DiskThread {
@@ -98,6 +105,7 @@ impl DiskThread {
         let (batches, input) = mpsc::channel(queue_max.max(1));
         let (reason, stopped) = oneshot::channel();
         let metrics = Arc::new(DiskMetrics::default());
+        metrics.count_segments(&journal);
         let mut worker = Worker { journal, input, output: durable, metrics: Arc::clone(&metrics), clock };
         let run = move || {
             let timer = Builder::new_current_thread().enable_time().build().map_err(DiskFault::Start);
@@ -138,7 +146,13 @@ impl DiskMetrics {
             bytes: figure(&self.bytes),
             sync_last: Duration::from_nanos(figure(&self.sync_last_ns)),
             sync_total: Duration::from_nanos(figure(&self.sync_total_ns)),
+            sync_time: self.sync_time.read(),
+            segments: figure(&self.segments),
         }
+    }
+
+    fn count_segments(&self, journal: &Journal) {
+        self.segments.store(journal.reader().segments().into(), Ordering::Relaxed);
     }
 
     fn on_commit(&self, commit: Commit) {
@@ -151,6 +165,7 @@ impl DiskMetrics {
         if let Some(sync) = commit.sync {
             let nanoseconds = u64::try_from(sync.as_nanos()).unwrap_or(u64::MAX);
             self.syncs.fetch_add(1, Ordering::Relaxed);
+            self.sync_time.observe(sync);
             self.sync_last_ns.store(nanoseconds, Ordering::Relaxed);
             self.sync_total_ns.fetch_add(nanoseconds, Ordering::Relaxed);
         }
@@ -193,6 +208,7 @@ impl<T> Worker<T> {
             self.clock.commit_ends();
             let commit = commit?;
             self.metrics.on_commit(commit);
+            self.metrics.count_segments(&self.journal);
             for then in durable.drain(..) {
                 if self.output.blocking_send(then).is_err() {
                     return Ok(());
@@ -367,7 +383,7 @@ mod tests {
         let figures = metrics.read();
         assert!(figures.syncs <= 3, "the first commit may have taken a part, the rest is one: {figures:?}");
         assert_eq!((figures.syncs, figures.commits), (disk.disk.syncs() - before, figures.syncs));
-        assert_eq!(figures.records, 1000);
+        assert_eq!((figures.records, figures.sync_time.count(), figures.segments), (1000, figures.syncs, 1));
         assert!(figures.bytes > 0 && figures.sync_last > Duration::ZERO && figures.sync_total >= figures.sync_last);
         assert_eq!(
             journalled(&disk.disk),

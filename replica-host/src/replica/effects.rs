@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::actions::{Links, Peers};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
 use super::misbehaviour::MisbehaviourCounts;
+use super::observation::Observer;
 use super::own_requests::OwnRequests;
 use super::progress::Progress;
 use super::serving::Serving;
@@ -29,6 +30,7 @@ pub(super) struct Performer<A: Application> {
     pub serving: Serving,
     pub checkpointing: Checkpointing<A::Fault>,
     pub misbehaviour: Arc<MisbehaviourCounts>,
+    pub observer: Observer,
     pub own_requests: OwnRequests,
     /// The newest checkpoint whose chunks were asked for.
     pub transferring: InstanceId,
@@ -86,6 +88,7 @@ impl<A: Application> Performer<A> {
     }
 
     async fn perform(&mut self, action: Action, application: &mut A) -> Result<(), A::Fault> {
+        self.observer.observe(&action);
         match action {
             Action::Persist(_) => unreachable!("records go to the disk thread before this"),
             Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),

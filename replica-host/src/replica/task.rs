@@ -23,6 +23,8 @@ pub struct ReplicaStatus {
     pub regency: Regency,
     /// Whether the synchronization phase of that regency has completed here.
     pub is_synced: bool,
+    /// The last regency whose synchronization phase has completed here; until one has, the regency at the start.
+    pub regency_begun: Regency,
     /// The last change of regency. `None` if there was none since the process started.
     pub changed: Option<RegencyChange>,
     /// Regencies that began here since the node started, by reason.
@@ -176,6 +178,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {
+                regency_begun: tracker.begun,
                 changed: tracker.changed,
                 changes: tracker.changes,
                 progressed: tracker.progressed,
@@ -213,6 +216,7 @@ async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec
 
 /// Tracks changes of the replica's state for log lines and for [`ReplicaStatus`].
 struct StatusTracker {
+    begun: Regency,
     regency: Regency,
     leader: ReplicaId,
     is_synced: bool,
@@ -226,6 +230,7 @@ struct StatusTracker {
 impl StatusTracker {
     fn now(replica: &Replica) -> Self {
         Self {
+            begun: replica.regency(),
             regency: replica.regency(),
             leader: replica.leader(),
             is_synced: replica.is_synced(),
@@ -261,6 +266,7 @@ impl StatusTracker {
         tracing::info!(%regency, old_leader = %self.leader, new_leader = %leader, reason = why, "a new regency began");
         self.changed = Some(RegencyChange { reason, at: SystemTime::now() });
         self.changes.count(reason);
+        self.begun = regency;
         (self.regency, self.leader, self.is_synced) = (regency, leader, is_synced);
     }
 }
@@ -272,6 +278,7 @@ pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
     ReplicaStatus {
         regency: replica.regency(),
         is_synced: replica.is_synced(),
+        regency_begun: replica.regency(),
         changed: None,
         changes: RegencyChanges::default(),
         progressed: None,

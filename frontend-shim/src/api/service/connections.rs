@@ -11,12 +11,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::ServiceLimits;
 use super::message_room::Sender;
 use crate::api::allowance::{Allowance, Host, Lack, Share};
+use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
 /// All connections of a process.
 #[derive(Debug)]
@@ -39,6 +41,8 @@ pub(super) struct Connection {
     streams: Mutex<Streams>,
     since: Instant,
     pub sender: Sender,
+    /// The places for its health watches.
+    pub watchers: Arc<Semaphore>,
     /// Cancelled when the connection is to end.
     pub ending: CancellationToken,
 }
@@ -82,7 +86,8 @@ impl Connections {
         let place = take_place(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
         let streams = Mutex::new(Streams { open: 0, idle_since: since });
-        let connection = Arc::new(Connection { streams, since, sender, ending: shutdown.child_token() });
+        let watchers = Arc::new(Semaphore::new(HEALTH_WATCHERS_PER_CONNECTION_MAX));
+        let connection = Arc::new(Connection { streams, since, sender, watchers, ending: shutdown.child_token() });
         let mut served = self.served();
         served.last += 1;
         let number = served.last;

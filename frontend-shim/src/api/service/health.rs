@@ -1,28 +1,77 @@
-//! `grpc.health.v1.Health/Check`: every service of ours is serving as long as the process answers.
+//! `grpc.health.v1.Health`: every service of ours is serving as long as the process answers.
+//!
+//! Items of all streams here are whole gRPC messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::api::grpc_frame::frame;
 use crate::api::received::Received;
+use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
-/// Answers the first message of a call. Items are whole gRPC messages.
-pub(super) fn answer<R>(requests: R) -> impl Stream<Item = Result<Bytes, Status>> + Send
-where
-    R: Stream<Item = Result<Received, Status>> + Send + Unpin + 'static,
-{
+/// Answers `Check`.
+pub(super) fn check(requests: impl Requests) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     stream::once(async move {
-        let mut requests = requests;
-        let request = requests.next().await.ok_or_else(|| Status::internal("no request message"))??;
-        let Received::Whole(request, _) = request else { return Err(Status::not_found("unknown service")) };
-        let request = CheckRequest::decode(request).map_err(|error| Status::internal(error.to_string()))?;
-        if !KNOWN.contains(&request.service.as_str()) {
-            return Err(Status::not_found("unknown service"));
+        match names_known_service(requests).await? {
+            true => Ok(answer(SERVING)),
+            false => Err(Status::not_found("unknown service")),
         }
-        Ok(frame(SERVING))
     })
+}
+
+/// Answers `List`.
+pub(super) fn list(requests: impl Requests) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    stream::once(async move {
+        first(requests).await?;
+        let statuses = KNOWN.map(|service| (service.to_owned(), CheckResponse { status: SERVING })).into();
+        Ok(frame(&ListResponse { statuses }.encode_to_vec()))
+    })
+}
+
+/// Answers `Watch`. The status never changes, so after one message the stream stays silent until its client or its
+/// connection leaves. It holds one of the connection's `places` that long.
+pub(super) fn watch(
+    requests: impl Requests,
+    places: Arc<Semaphore>,
+) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    let place = places.try_acquire_owned();
+    let has_place = place.is_ok();
+    let status = stream::once(async move {
+        if !has_place {
+            let text = format!("a connection may watch the health {HEALTH_WATCHERS_PER_CONNECTION_MAX} times at once");
+            return Err(Status::resource_exhausted(text));
+        }
+        Ok(answer(if names_known_service(requests).await? { SERVING } else { SERVICE_UNKNOWN }))
+    });
+    status.chain(stream::once(async move {
+        let _place = place;
+        std::future::pending().await
+    }))
+}
+
+/// The messages of a call.
+pub(super) trait Requests: Stream<Item = Result<Received, Status>> + Send + Unpin + 'static {}
+
+impl<R: Stream<Item = Result<Received, Status>> + Send + Unpin + 'static> Requests for R {}
+
+async fn names_known_service(requests: impl Requests) -> Result<bool, Status> {
+    let Received::Whole(request, _) = first(requests).await? else { return Ok(false) };
+    let request = CheckRequest::decode(request).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(KNOWN.contains(&request.service.as_str()))
+}
+
+async fn first(mut requests: impl Requests) -> Result<Received, Status> {
+    requests.next().await.ok_or_else(|| Status::internal("no request message"))?
+}
+
+fn answer(status: i32) -> Bytes {
+    frame(&CheckResponse { status }.encode_to_vec())
 }
 
 /// `HealthCheckRequest`.
@@ -32,7 +81,22 @@ struct CheckRequest {
     service: String,
 }
 
+/// `HealthCheckResponse`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct CheckResponse {
+    #[prost(int32, tag = "1")]
+    status: i32,
+}
+
+/// `HealthListResponse`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct ListResponse {
+    #[prost(btree_map = "string, message", tag = "1")]
+    statuses: BTreeMap<String, CheckResponse>,
+}
+
 /// The known service names; the empty one means the whole server.
 const KNOWN: [&str; 3] = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
-/// `HealthCheckResponse{status: SERVING}`.
-const SERVING: &[u8] = &[0x08, 0x01];
+// Values of `ServingStatus`.
+const SERVING: i32 = 1;
+const SERVICE_UNKNOWN: i32 = 3;

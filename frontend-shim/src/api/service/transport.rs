@@ -3,11 +3,13 @@
 //! They are Fabric's `General.MaxRecvMsgSize`, `MaxSendMsgSize`, `ConnectionTimeout` and `Keepalive`
 //! (docs/fabric-contract.md#transport).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 
+use crate::channels::traffic::CallCounts;
 use crate::limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PREFACE_TIMEOUT};
 
 /// Bounds of the connections of clients. The default is Fabric's.
@@ -40,8 +42,12 @@ impl Default for TransportLimits {
 
 impl TransportLimits {
     /// Ends a stream of framed messages, some of them in pieces, at one that is too long to be sent, with the error
-    /// text of Fabric's server.
-    pub(super) fn bound_sent<S>(self, pieces: S) -> impl Stream<Item = Result<Bytes, tonic::Status>> + Send + use<S>
+    /// text of Fabric's server. Counts the others as sent.
+    pub(super) fn bound_sent<S>(
+        self,
+        pieces: S,
+        counts: Arc<CallCounts>,
+    ) -> impl Stream<Item = Result<Bytes, tonic::Status>> + Send + use<S>
     where
         S: Stream<Item = Result<Bytes, tonic::Status>> + Send,
     {
@@ -56,6 +62,7 @@ impl TransportLimits {
                     let text = format!("trying to send message larger than max ({bytes} vs. {})", self.send_bytes_max);
                     return Err(tonic::Status::resource_exhausted(text));
                 }
+                counts.on_sent();
             }
             left = left.saturating_sub(piece.len());
             Ok(piece)

@@ -1,12 +1,15 @@
 //! The counters of the client side over all channels.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
 
-use super::{BROADCAST_STATUSES, ChannelTraffic, TrafficSnapshot, UNKNOWN, add_one, load};
+use super::{
+    BROADCAST_STATUSES, CallCounts, CallSnapshot, ChannelTraffic, Method, TrafficSnapshot, UNKNOWN, add_one, load,
+};
 use crate::channels::Channels;
 
 /// What the client side counts. Only grows, except for bytes that wait.
@@ -20,6 +23,7 @@ pub struct Counters {
     connections_closed: AtomicU64,
     deliver_bytes_in_flight: AtomicU64,
     unknown: ChannelTraffic,
+    calls: [Arc<CallCounts>; Method::ALL.len()],
 }
 
 impl Counters {
@@ -68,6 +72,17 @@ impl Counters {
     /// The counts of requests that name no channel of this process.
     pub(crate) const fn unknown_traffic(&self) -> &ChannelTraffic {
         &self.unknown
+    }
+
+    /// The counts of the calls of one method.
+    pub(crate) fn calls_of(&self, method: Method) -> Arc<CallCounts> {
+        Arc::clone(&self.calls[method as usize])
+    }
+
+    /// The counts of every gRPC method.
+    #[must_use]
+    pub fn calls(&self) -> Vec<CallSnapshot> {
+        Method::ALL.iter().zip(&self.calls).map(|(method, counts)| counts.snapshot(*method)).collect()
     }
 
     /// The counts of every channel in the order of their names, followed by those for unknown channels.

@@ -1,19 +1,7 @@
-//! Durations in buckets, as Prometheus has them.
+//! Durations in the default buckets of Prometheus.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-
+use replica_host::histogram::Distribution;
 use serde::Serialize;
-
-use super::{add_one, load};
-
-/// How many durations fell into each bucket. Only grows.
-#[derive(Debug, Default)]
-pub(super) struct Histogram {
-    /// One bucket for each bound, and one for what is longer.
-    buckets: [AtomicU64; BOUNDS_MICROS.len() + 1],
-    sum_micros: AtomicU64,
-}
 
 /// A histogram at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -27,21 +15,10 @@ pub struct HistogramSnapshot {
     pub sum_s: f64,
 }
 
-impl Histogram {
-    pub(super) fn observe(&self, duration: Duration) {
-        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        add_one(&self.buckets[BOUNDS_MICROS.partition_point(|bound| *bound < micros)]);
-        self.sum_micros.fetch_add(micros, Ordering::Relaxed);
-    }
-
-    pub(super) fn snapshot(&self) -> HistogramSnapshot {
-        let mut count = 0;
-        let cumulative = std::array::from_fn(|bucket| {
-            count += load(&self.buckets[bucket]);
-            count
-        });
-        count += load(&self.buckets[BOUNDS_MICROS.len()]);
-        HistogramSnapshot { cumulative, count, sum_s: load(&self.sum_micros) as f64 / 1e6 }
+impl From<Distribution> for HistogramSnapshot {
+    fn from(seen: Distribution) -> Self {
+        let cumulative = BOUNDS_MICROS.map(|bound| seen.count_up_to(bound));
+        Self { cumulative, count: seen.count(), sum_s: seen.sum_s() }
     }
 }
 
@@ -51,6 +28,10 @@ pub const BOUNDS_MICROS: [u64; 11] =
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use replica_host::histogram::Histogram;
+
     use super::*;
 
     #[test]
@@ -59,7 +40,7 @@ mod tests {
         for micros in [0, 5_000, 5_001, 2_000_000, 11_000_000] {
             histogram.observe(Duration::from_micros(micros));
         }
-        let snapshot = histogram.snapshot();
+        let snapshot = HistogramSnapshot::from(histogram.read());
         assert_eq!(snapshot.cumulative, [2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4]);
         assert_eq!(snapshot.count, 5);
         assert!((snapshot.sum_s - 13.010_001).abs() < 1e-9);

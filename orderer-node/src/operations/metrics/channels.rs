@@ -1,8 +1,8 @@
 //! Metrics of this node's channels.
 
-use super::families::{Families, Sample};
-use crate::operations::Snapshot;
+use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
 use crate::operations::status::OrderingReport;
+use crate::operations::{ChannelMeasurements, Snapshot};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let joined = || snapshot.channels.iter();
@@ -43,6 +43,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         served().map(|channel| Sample::holds(channel.damage.is_some()).label("channel", &channel.id)),
     );
     consensus(families, snapshot);
+    blocks(families, &snapshot.measurements.channels);
     let fetching = snapshot.node.groups.iter().flat_map(|group| &group.catch_up.channels);
     families.gauge(
         "ordering_blocks_missing",
@@ -51,7 +52,24 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
 }
 
-/// What Fabric tells by channel, although a group orders several.
+fn blocks(families: &mut Families, channels: &[ChannelMeasurements]) {
+    let labelled = || channels.iter().map(|it| (Sample::new("").label("channel", &it.channel), it));
+    families.distribution(
+        "blockcutter_block_fill_duration",
+        "Seconds from the ordering of the first envelope of a block to its cut.",
+        DEFAULT_BUCKETS,
+        labelled().map(|(sample, it)| (sample, it.production.fill_time)),
+    );
+    families.distribution(
+        "ledger_blockstorage_commit_time",
+        "Seconds to write a block to the ledger, without the sync that follows later.",
+        STORE_BUCKETS,
+        labelled().map(|(sample, it)| (sample, it.store_time)),
+    );
+}
+
+/// What Fabric tells by channel, although a group orders several. Fabric has these on channels of type BFT only; the
+/// first release had them on all, so they stay there.
 fn consensus(families: &mut Families, snapshot: &Snapshot) {
     let by_channel = |sample: &dyn Fn(&OrderingReport) -> Option<Sample>| -> Vec<Sample> {
         let groups = snapshot.node.groups.iter().map(|group| &group.ordering);

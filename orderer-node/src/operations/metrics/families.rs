@@ -3,6 +3,7 @@
 use std::fmt::{Display, Write as _};
 
 use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
+use replica_host::histogram::Distribution;
 
 /// Families, in the order in which they were added. Each is there once, with all its samples.
 #[derive(Default)]
@@ -45,6 +46,11 @@ pub(in crate::operations) const SUM: &str = "_sum";
 pub(in crate::operations) const COUNT: &str = "_count";
 const BUCKET: &str = "_bucket";
 
+/// The buckets of most of Fabric's histograms, in microseconds.
+pub(super) const DEFAULT_BUCKETS: &[u64] = &BOUNDS_MICROS;
+/// Those of its block store, and of SmartBFT.
+pub(super) const STORE_BUCKETS: &[u64] = &[5_000, 10_000, 15_000, 50_000, 100_000, 1_000_000, 10_000_000];
+
 impl Sample {
     /// A sample without labels yet.
     pub(super) fn new(value: impl Display) -> Self {
@@ -60,6 +66,20 @@ impl Sample {
     pub(super) fn label(mut self, name: &str, value: impl Display) -> Self {
         self.labels.push((name.to_owned(), value.to_string()));
         self
+    }
+
+    /// The series of a histogram with these labels. Each bucket is a bound in microseconds with its cumulative count.
+    fn into_histogram(
+        self,
+        buckets: impl Iterator<Item = (u64, u64)>,
+        count: u64,
+        sum_s: f64,
+    ) -> Vec<(&'static str, Self)> {
+        let with = |value: String| Self { labels: self.labels.clone(), value };
+        let buckets = buckets.map(|(micros, count)| ((micros as f64 / 1e6).to_string(), count));
+        let buckets = buckets.chain([("+Inf".to_owned(), count)]);
+        let buckets = buckets.map(|(bound, count)| (BUCKET, with(count.to_string()).label("le", bound)));
+        buckets.chain([(SUM, with(sum_s.to_string())), (COUNT, with(count.to_string()))]).collect()
     }
 
     /// The labels as Prometheus reads them.
@@ -107,14 +127,22 @@ impl Families {
         samples: impl IntoIterator<Item = (Sample, &'a HistogramSnapshot)>,
     ) {
         let samples = samples.into_iter().flat_map(|(labelled, seen)| {
-            let with = |value: String| Sample { labels: labelled.labels.clone(), value };
-            let bounds = BOUNDS_MICROS.iter().map(|micros| (*micros as f64 / 1e6).to_string());
-            let buckets = bounds.zip(seen.cumulative).chain([("+Inf".to_owned(), seen.count)]);
-            let buckets = buckets.map(|(bound, count)| (BUCKET, with(count.to_string()).label("le", bound)));
-            let mut samples: Vec<_> = buckets.collect();
-            samples.push((SUM, with(seen.sum_s.to_string())));
-            samples.push((COUNT, with(seen.count.to_string())));
-            samples
+            labelled.into_histogram(BOUNDS_MICROS.into_iter().zip(seen.cumulative), seen.count, seen.sum_s)
+        });
+        self.add(Kind::Histogram, name, help, samples);
+    }
+
+    /// The same in these buckets, whose bounds are in microseconds.
+    pub(super) fn distribution(
+        &mut self,
+        name: &str,
+        help: &str,
+        bounds: &[u64],
+        samples: impl IntoIterator<Item = (Sample, Distribution)>,
+    ) {
+        let samples = samples.into_iter().flat_map(|(labelled, seen)| {
+            let buckets = bounds.iter().map(|bound| (*bound, seen.count_up_to(*bound)));
+            labelled.into_histogram(buckets, seen.count(), seen.sum_s())
         });
         self.add(Kind::Histogram, name, help, samples);
     }
@@ -159,6 +187,12 @@ mod tests {
                         # HELP seen Seen.\n# TYPE seen counter\nseen 1\n\
                         # HELP took_seconds Time.\n# TYPE took_seconds summary\ntook_seconds_sum 1.5\ntook_seconds_count 3\n";
         assert_eq!(families.into_text(), expected);
+    }
+
+    #[test]
+    fn every_exported_bound_is_one_that_is_measured() {
+        let measured = replica_host::histogram::BOUNDS_MICROS;
+        assert!(DEFAULT_BUCKETS.iter().chain(STORE_BUCKETS).all(|bound| measured.contains(bound)));
     }
 
     #[test]

@@ -24,6 +24,16 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Files and sockets open.",
         snapshot.process.map(|process| Sample::new(process.open_files)),
     );
+    families.gauge(
+        "process_max_fds",
+        "Files and sockets that may be open.",
+        snapshot.process.map(|process| Sample::new(process.open_files_max)),
+    );
+    families.gauge(
+        "process_virtual_memory_bytes",
+        "Address space in use.",
+        snapshot.process.map(|process| Sample::new(process.virtual_bytes)),
+    );
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
     let ready = readiness(snapshot);
     families.gauge(

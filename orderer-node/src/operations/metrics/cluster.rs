@@ -1,0 +1,48 @@
+//! The links to the other consenters of each channel, under Fabric's names.
+
+use std::collections::BTreeMap;
+
+use replica_host::mesh::PeerCounters;
+
+use super::families::{DEFAULT_BUCKETS, Families, Sample};
+use super::ordered::{Ordered, samples};
+
+pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
+    let connected = || samples(channels, |it| it.report.mesh.iter().filter(|peer| peer.connected).count() as u64);
+    families.gauge("cluster_comm_egress_stream_count", "Links to other consenters of the channel.", connected());
+    families.gauge("cluster_comm_egress_queue_workers", "Tasks that write to them: one for each.", connected());
+
+    let links = || channels.iter().flat_map(|it| by_host(it).into_iter().map(move |(host, peer)| (it, host, peer)));
+    // Frontends send envelopes to every node themselves, so there is no queue of type `transaction`.
+    let queues = |value: fn(&PeerCounters) -> u64| {
+        let queue = move |host, peer| Sample::new(value(peer)).label("host", host).label("msg_type", "consensus");
+        links().map(move |(it, host, peer)| it.label(queue(host, peer)))
+    };
+    families.gauge(
+        "cluster_comm_egress_queue_length",
+        "Messages that wait to be sent to the node.",
+        queues(|peer| peer.queued_frames),
+    );
+    families.gauge(
+        "cluster_comm_egress_queue_capacity",
+        "Messages that may wait for the node.",
+        queues(|peer| peer.queued_frames_max),
+    );
+    families.counter(
+        "cluster_comm_msg_dropped_count",
+        "Messages for the node that were dropped.",
+        links().map(|(it, host, peer)| it.label(Sample::new(peer.dropped).label("host", host))),
+    );
+    families.distribution(
+        "cluster_comm_msg_send_time",
+        "Seconds to write the waiting messages to the link.",
+        DEFAULT_BUCKETS,
+        links().map(|(it, host, peer)| (it.label(Sample::new("").label("host", host)), peer.write_time)),
+    );
+}
+
+/// The links by the address that the channel names. A series must not repeat, even if two consenters share an address.
+fn by_host<'a>(channel: &Ordered<'a>) -> BTreeMap<&'a str, &'a PeerCounters> {
+    let report = channel.report;
+    report.mesh.iter().filter_map(|peer| Some((report.ordering.member(peer.replica)?.address.as_str(), peer))).collect()
+}

@@ -1,0 +1,89 @@
+//! The metrics of Fabric's Raft, for channels of type `etcdraft`.
+
+use fabric_proto::common::{HeaderType, Status};
+use frontend_shim::channels::traffic::BroadcastSnapshot;
+
+use super::families::{DEFAULT_BUCKETS, Families};
+use super::ordered::{Ordered, distributions, samples};
+use crate::operations::status::OrderingReport;
+
+pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
+    let channels: Vec<_> = ordered.iter().copied().filter(|it| it.channel.is_etcdraft).collect();
+    leadership(families, &channels);
+    proposals(families, &channels);
+    storage(families, &channels);
+}
+
+fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
+    let each = |value: fn(&OrderingReport) -> u64| samples(channels, |it| value(&it.report.ordering));
+    families.gauge(
+        "consensus_etcdraft_is_leader",
+        "1 if this node leads a regency that has begun, and is linked with a quorum.",
+        each(|it| u64::from(has_leader(it) && it.leader == it.replica)),
+    );
+    families.gauge("consensus_etcdraft_cluster_size", "Nodes that order the channel.", each(|it| it.replicas as u64));
+    families.gauge(
+        "consensus_etcdraft_active_nodes",
+        "This node and those that are linked with it; 0 without a leader.",
+        each(|it| {
+            it.members.iter().filter(|member| has_leader(it) && (member.is_us || member.is_linked)).count() as u64
+        }),
+    );
+    families.counter(
+        "consensus_etcdraft_leader_changes",
+        "Regencies that began since the node started.",
+        each(|it| it.regency_changes.values().sum()),
+    );
+}
+
+/// A leader of Raft steps down when it loses its quorum, and alerts rely on that. Ours keeps its regency.
+const fn has_leader(group: &OrderingReport) -> bool {
+    group.is_synced && group.has_quorum
+}
+
+fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
+    let each = |counts: fn(&BroadcastSnapshot) -> bool| {
+        samples(channels, |it| it.broadcast.iter().filter(|answers| counts(answers)).map(proposed).sum())
+    };
+    families.counter(
+        "consensus_etcdraft_normal_proposals_received",
+        "Ordinary envelopes that clients proposed at this node.",
+        each(|answers| answers.message_type != HeaderType::ConfigUpdate.as_str_name()),
+    );
+    families.counter(
+        "consensus_etcdraft_config_proposals_received",
+        "Config updates that clients proposed at this node.",
+        each(|answers| answers.message_type == HeaderType::ConfigUpdate.as_str_name()),
+    );
+    families.counter(
+        "consensus_etcdraft_proposal_failures",
+        "Proposals that were not acknowledged.",
+        each(|answers| answers.status != Status::Success.as_str_name()),
+    );
+}
+
+/// How many of these envelopes were offered to the group, or turned away because it cannot take any. Those that are at
+/// fault themselves never reach Fabric's consensus.
+fn proposed(answers: &BroadcastSnapshot) -> u64 {
+    let is_unavailable = answers.status == Status::ServiceUnavailable.as_str_name();
+    if is_unavailable { answers.processed } else { answers.enqueue_duration.count }
+}
+
+fn storage(families: &mut Families, channels: &[Ordered<'_>]) {
+    families.gauge(
+        "consensus_etcdraft_committed_block_number",
+        "Number of the newest block.",
+        samples(channels, |it| it.channel.height.saturating_sub(1)),
+    );
+    families.gauge(
+        "consensus_etcdraft_snapshot_block_number",
+        "Number of the newest block that a checkpoint covers.",
+        samples(channels, |it| it.channel.production.checkpointed),
+    );
+    families.distribution(
+        "consensus_etcdraft_data_persist_duration",
+        "Seconds that a commit of the journal waited for the disk.",
+        DEFAULT_BUCKETS,
+        distributions(channels, |it| it.group.journal.sync_time),
+    );
+}
