@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
-use frontend_shim::api::service::Service;
+use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -19,9 +19,7 @@ use frontend_shim::process::status::Counters;
 use frontend_shim::release::Stamp;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
-use replica_host::net::listener::{
-    Acceptors, GRPC_CONNECTIONS_MAX, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor,
-};
+use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
 use replica_host::stages;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
@@ -168,11 +166,12 @@ impl Node {
         let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
 
         let counters = Arc::new(Counters::default());
-        let service = Service::new(self.channels.clone(), router, Arc::clone(&counters))
+        let limits = ServiceLimits::for_connections(config.connections_max);
+        let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits)
             .signing_with(Arc::new(self.msp.identity().clone()))
             .authenticating(config.authentication);
         let service = services::bounded(service, config);
-        let (grpc, accepted_grpc) = acceptor(descriptors::connections(GRPC_CONNECTIONS_MAX));
+        let (grpc, accepted_grpc) = acceptor(descriptors::connections(config.connections_max));
         let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
         let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
         let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };

@@ -5,6 +5,7 @@
 //! `/readyz` and `/version` need no client certificate, because probes have none; with TLS all other paths do. See
 //! docs/fabric-contract.md#operations-endpoint.
 
+pub(crate) mod certificate_expiry;
 pub mod disk_space;
 pub mod hand_over;
 mod health;

@@ -1,8 +1,11 @@
 //! Bounds on how fast clients may send envelopes: Fabric's `General.Throttling`.
 //!
-//! They apply to clients with a certificate that the listener has verified. The rate is divided evenly among the
-//! recently active clients, and again among their organisations. A client that has used its share of a second is not
-//! read until the next second; its streams take turns. No envelope is refused, and other clients are not affected.
+//! They apply to every client that shows a TLS certificate, verified or not, as in Fabric. The rate is divided evenly
+//! among the recently active clients, and again among their organisations. A client that has used its share of a second
+//! is not read until the next second; its streams take turns. No envelope is refused.
+//!
+//! Fabric knows a client by the key identifier that its certificate states. Here the key itself counts, which the
+//! handshake has proved: `cryptogen` writes no identifier, and anybody can state that of another client.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

@@ -9,12 +9,13 @@ use std::time::Duration;
 use replica_host::net::descriptors;
 use replica_host::tls::accept;
 use rustls::{CommonState, ServerConfig};
+use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::deliver::ClientConnection;
 use crate::api::handshakes::Handshakes;
-use crate::api::service::Service;
+use crate::api::service::{Service, ThrottledAs};
 
 /// Must the requests of a connection name the client's certificate?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,10 +66,19 @@ pub async fn serve_tls(
 /// What is known of the client of a TLS connection.
 #[must_use]
 pub fn client_connection(address: String, connection: &CommonState, binding: CertificateBinding) -> ClientConnection {
-    let certificate = connection.peer_certificates().and_then(<[_]>::first);
-    match (binding, certificate) {
+    client_showing(address, connection.peer_certificates().unwrap_or_default(), binding)
+}
+
+/// What is known of a client that has shown this chain, its own certificate first. A certificate that is not required
+/// binds no request, but its holder is throttled.
+#[must_use]
+pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
+    match (binding, chain.first()) {
         (CertificateBinding::Required, Some(certificate)) => ClientConnection::over_tls(address, certificate),
-        _ => ClientConnection::unbound(address),
+        (_, shown) => {
+            let throttled_as = shown.map(|certificate| ThrottledAs::holder_of(certificate));
+            ClientConnection { throttled_as, ..ClientConnection::unbound(address) }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::service::Service;
+use crate::api::service::{Service, ServiceLimits};
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
 use crate::channels::{Channels, ChannelsError};
 use crate::identity::client_chains;
@@ -109,8 +109,9 @@ impl Standalone {
             frontends.serve(channel).map_err(failed)?;
         }
         let counters = Arc::new(Counters::default());
-        let mut service =
-            Service::new(channels.clone(), router, counters.clone()).authenticating(settings.authentication);
+        let limits = ServiceLimits::for_connections(settings.connections_max);
+        let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
+            .authenticating(settings.authentication);
         match settings.msp {
             Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
             None => {

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use frontend_shim::api::client::AtomicBroadcastClient;
 use integration::client::broadcast;
 use integration::process::tail;
-use integration::site::PATIENCE;
+use integration::site::{PATIENCE, wait_until};
 use tokio::net::UdpSocket;
 
-use crate::admin::join;
+use crate::admin::{get, join};
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,8 +42,9 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
     assert!(broadcast(&orderers.endpoint(1), envelopes(1, 10)).await.is_err(), "without a certificate");
 
     let since = Instant::now();
-    broadcast(&endpoint, envelopes(25, 10)).await.unwrap();
-    assert!(since.elapsed() > Duration::from_millis(1500), "ten in a second: {:?}", since.elapsed());
+    // The second that is under way may be nearly over.
+    broadcast(&endpoint, envelopes(31, 10)).await.unwrap();
+    assert!(since.elapsed() > Duration::from_secs(2), "ten in a second: {:?}", since.elapsed());
     broadcast(&endpoint, envelopes(1, 15_000)).await.unwrap();
     let refused = broadcast(&endpoint, envelopes(1, 25_000)).await.unwrap_err();
     assert!(format!("{refused:#}").contains("larger than max"), "{refused:#}");
@@ -59,4 +62,57 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
     for id in 1..=4 {
         assert!(!orderers.said(id).contains("not applied"), "{}", orderers.said(id));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_shows_a_certificate_unasked_is_throttled_and_the_log_names_the_gap() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.set(1..=1, "ORDERER_GENERAL_THROTTLING_RATE", "10");
+    for id in 1..=4 {
+        orderers.start_again(id).await;
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.order(1, 1).await;
+    let since = Instant::now();
+    let envelopes = (0..25).map(|_| orderers.user.transaction_of_size(10));
+    broadcast(&orderers.endpoint_with_certificate(1, 3), envelopes).await.unwrap();
+    assert!(since.elapsed() > Duration::from_secs(2), "ten in a second: {:?}", since.elapsed());
+    let gap = "General.Throttling limits only clients that choose to show a TLS certificate";
+    assert!(orderers.said(1).contains(gap) && !orderers.said(2).contains(gap), "{}", orderers.said(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bound_on_connections_is_the_operators() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.set(1..=1, "ORDERER_BFT_CONNECTIONSMAX", "4");
+    let mut open = Vec::new();
+    for id in [1, 2] {
+        orderers.start_again(id).await;
+        let mut clients = Vec::new();
+        for _ in 0..8 {
+            let Ok(connection) = orderers.endpoint(id).connect().await else { continue };
+            let mut client = AtomicBroadcastClient::new(connection.channel());
+            clients.extend(client.watch_health(Bytes::new()).await.map(|watch| (client, watch)));
+        }
+        let counters = get(orderers.operations(id), "/status.json").await.json()["counters"].take();
+        let count = |name: &str| counters[name].as_u64().unwrap();
+        open.push(count("connections_opened") - count("connections_closed"));
+    }
+    assert!(matches!(open[..], [1..=4, 8]), "{open:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_expiry_of_certificates_is_logged_as_fabric_logs_it() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    // A century.
+    orderers.set(1..=1, "ORDERER_GENERAL_CLUSTER_CERTEXPIRATIONWARNINGTHRESHOLD", "876000h");
+    orderers.start_again(1).await;
+    let has_line = |level: &str, text: &str| {
+        orderers.said(1).lines().any(|line| line.contains(level) && line.contains("certmonitor") && line.contains(text))
+    };
+    let is_logged = async || {
+        Ok(has_line("INFO", "The enrollment certificate will expire on 2")
+            && has_line("WARN", "The server TLS certificate expires within "))
+    };
+    wait_until("the expiry is logged", is_logged).await.unwrap();
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::Service;
+use frontend_shim::api::tls_clients::{CertificateBinding, client_showing};
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::stages::Stage;
@@ -25,11 +25,9 @@ pub(super) async fn serve_clients(
     binds: bool,
     shutdown: CancellationToken,
 ) {
+    let binding = if binds { CertificateBinding::Required } else { CertificateBinding::NotRequired };
     while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
-        let client = match certificates.first() {
-            Some(certificate) if binds => ClientConnection::over_tls(peer.to_string(), certificate),
-            _ => ClientConnection::unbound(peer.to_string()),
-        };
+        let client = client_showing(peer.to_string(), &certificates, binding);
         let (service, shutdown) = (service.clone(), shutdown.clone());
         tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
     }

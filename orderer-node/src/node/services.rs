@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use frontend_shim::api::service::{Service, Throttling, TransportLimits};
-use frontend_shim::limits::MESSAGE_BYTES_MAX;
+use frontend_shim::limits::{CONNECTIONS_MAX, MESSAGE_BYTES_MAX};
+use replica_host::net::descriptors;
 use replica_host::tls::identity::load_certificates;
 use rustls_pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
 use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Resolved};
+use crate::operations::certificate_expiry;
 use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
 use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, version};
@@ -26,6 +28,25 @@ pub(super) fn warn_of_ignored_settings(config: &Resolved) {
     ];
     for (setting, _) in sizes.iter().filter(|(_, bytes)| *bytes > MESSAGE_BYTES_MAX) {
         tracing::warn!(setting, "no message has more than {MESSAGE_BYTES_MAX} bytes, whatever is allowed");
+    }
+    let (wanted, possible) = (config.connections_max, descriptors::connections(config.connections_max));
+    if possible < wanted && wanted != CONNECTIONS_MAX {
+        tracing::warn!(
+            "BFT.ConnectionsMax (connections_max) is {wanted}, but clients get only {possible} connections: raise the \
+             limit of open files to twice the setting"
+        );
+    }
+    match &config.tls {
+        _ if config.throttling.rate == 0 => {}
+        None => tracing::warn!(
+            "General.Throttling has no effect: clients are told apart by their TLS certificates, and \
+             General.TLS.Enabled is false"
+        ),
+        Some(tls) if !tls.client_auth_required => tracing::warn!(
+            "General.Throttling limits only clients that choose to show a TLS certificate, and none is verified: set \
+             General.TLS.ClientAuthRequired to limit all"
+        ),
+        Some(_) => {}
     }
 }
 
@@ -98,13 +119,15 @@ fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
     }
 }
 
-/// Serves the operations endpoint, and sends metrics, if that is configured.
+/// Watches the certificates. Serves the operations endpoint, and sends metrics, if that is configured.
 pub(super) async fn operate(
     config: &Resolved,
     observed: Arc<NodeObserver>,
     log_spec: Arc<dyn LogSpec>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
+    let watch = certificate_expiry::watch(observed.certificates().to_vec(), config.certificate_expiry_warning);
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(watch));
     let operations = Operations {
         observed,
         log_spec,

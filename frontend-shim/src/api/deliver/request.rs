@@ -24,7 +24,7 @@ pub struct ClientConnection {
     pub address: String,
     /// How its requests are tied to its TLS certificate.
     pub binding: TlsBinding,
-    /// The identity under which its envelopes are throttled; `None` without a verified certificate.
+    /// The identity under which its envelopes are throttled; `None` if it showed no certificate.
     pub throttled_as: Option<ThrottledAs>,
 }
 

@@ -99,6 +99,7 @@ pub const LOGGERS: &[(&str, &str)] = &[
     ("orderer_node::node", "orderer.common.server"),
     ("orderer_node::orderer_yaml", "localconfig"),
     ("orderer_node::operations", "orderer.operations"),
+    ("orderer_node::operations::certificate_expiry", "certmonitor"),
     ("orderer_node::participation", "orderer.common.channelparticipation"),
     ("orderer_node::registrar", "orderer.common.multichannel"),
     ("orderer_node::status", "orderer.operations"),
