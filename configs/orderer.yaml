@@ -67,7 +67,7 @@ General:
   LocalMSPID: SampleOrg
 
   BCCSP:
-    # SW: the signing key is in a file. PKCS11: it is in a token.
+    # SW: the signing key is in a file. PKCS11: it is in a token (docs/keys.md#use-an-hsm).
     Default: SW
     SW:
       Hash: SHA2
@@ -141,8 +141,8 @@ ChannelParticipation:
   MaxRequestBodySize: 1 MB
 
 Consensus:
-  # Where journals live: on another disk than the ledgers, for example. The value of Fabric's sample file,
-  # /var/hyperledger/production/orderer/etcdraft/wal, counts as not set if FileLedger.Location has been changed and this has not.
+  # Where journals live: on another disk than the ledgers, for example. Existing journals stay where they are, and
+  # Fabric's own folder is avoided (docs/backup-and-recovery.md#where-the-journals-are).
   WALDir:
 
 # Settings that Fabric's orderer does not have. The whole section is optional.
