@@ -39,8 +39,8 @@ General:
   MaxSendMsgSize: 104857600
 
   Throttling:
-    # Envelopes a second of all clients together; 0 is no limit. It applies only with TLS.ClientAuthRequired. Clients
-    # get equal shares, and so do their organisations.
+    # Envelopes a second of all clients together; 0 is no limit. Clients that show a TLS certificate get equal shares,
+    # and so do their organisations. Without TLS.ClientAuthRequired, a client can evade it.
     Rate: 0
     # A client that is idle this long loses its share.
     InactivityTimeout: 5s
