@@ -136,7 +136,7 @@ pub struct BatchSizeArgs {
     #[command(flatten)]
     pub draft: DraftArgs,
     /// Envelopes in a block.
-    #[arg(long, value_parser = value::number::<u32>)]
+    #[arg(long, value_parser = count)]
     pub max_messages: Option<u32>,
     /// Size above which an envelope is refused: 103809024, 99 MB.
     #[arg(long, value_parser = size)]
@@ -371,8 +371,13 @@ pub struct WrapArgs {
     pub out: Option<PathBuf>,
 }
 
+fn count(text: &str) -> Result<u32, &'static str> {
+    value::number(value::unpadded(text))
+}
+
 fn size(text: &str) -> Result<u32, &'static str> {
-    u32::try_from(value::bytes(text)?).map_err(|_| "is more than a configuration can hold, which is below 4 GB")
+    u32::try_from(value::bytes(value::unpadded(text))?)
+        .map_err(|_| "is more than a configuration can hold, which is below 4 GB")
 }
 
 /// Quotes or a line end from a script would become part of the name in the channel.

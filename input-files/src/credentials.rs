@@ -85,12 +85,23 @@ pub fn revocation_lists_for_fabric(bytes: &[u8]) -> Result<Vec<u8>, CredentialEr
 
 fn for_fabric(bytes: &[u8], wanted: &Wanted) -> Result<Vec<u8>, CredentialError> {
     let items = items(bytes);
-    let has_key = items.iter().any(|item| item.label.contains(PRIVATE_KEY.label) || PRIVATE_KEY.matches(item));
-    if !has_key && items.iter().find(|item| item.is_strict).is_some_and(|first| wanted.matches(first)) {
+    let has_key = may_hide_key(bytes) || items.iter().any(|item| PRIVATE_KEY.matches(item));
+    // Fabric passes over a block that follows a byte-order mark, and would take the issuer's certificate instead.
+    let first = items.iter().find(|item| item.is_strict || wanted.matches(item));
+    if !has_key && first.is_some_and(|first| first.is_strict && wanted.matches(first)) {
         return Ok(bytes.to_vec());
     }
     let blocks = select(&items, wanted)?.into_iter().map(|item| pem::encode(wanted.label, &item.der));
     Ok(blocks.collect::<String>().into_bytes())
+}
+
+/// A key need not be a block that can be found: it may be damaged, printed as text, or appended in DER or UTF-16.
+fn may_hide_key(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes).to_ascii_uppercase();
+    let is_binary = |it: char| it.is_ascii_control() && !it.is_ascii_whitespace();
+    text.contains(PRIVATE_KEY.label)
+        || text.contains("PRIVATE-KEY:")
+        || text.trim_end_matches(['\0', '\u{1a}']).contains(is_binary)
 }
 
 /// One value of a file.
@@ -143,7 +154,9 @@ fn pem_item(block: pem::Block<'_>) -> Item {
         Some((kind, der)) => (Some(kind), der.to_vec()),
         None => (None, Vec::new()),
     };
-    Item { kind, der, label: block.label.to_owned(), line: block.line, is_strict: block.is_strict }
+    // Fabric refuses what follows a certificate in its block, as the trust settings of OpenSSL do.
+    let is_strict = block.is_strict && (der.is_empty() || der.len() == content.len());
+    Item { kind, der, label: block.label.to_owned(), line: block.line, is_strict }
 }
 
 /// What a caller looks for.

@@ -32,6 +32,9 @@ pub enum Cause {
     /// The path names a folder.
     #[error("a folder where a file is expected")]
     Folder,
+    /// A setting holds a key or certificate itself, which [`FileError::path`] then leaves out.
+    #[error("the content of a file where its path is expected; save it to a file and name that")]
+    Content,
     /// The file has more bytes than this.
     #[error("larger than {0} bytes")]
     TooLarge(u64),
@@ -46,6 +49,10 @@ pub enum Cause {
 impl FileError {
     /// The error of the file at `path`.
     pub fn new(path: &Path, cause: impl Into<Cause>) -> Self {
+        // The second is the first in Base64, as in a Kubernetes secret.
+        if ["-----BEGIN", "LS0tLS1CRUdJT"].iter().any(|start| path.to_string_lossy().contains(start)) {
+            return Self { path: "-----BEGIN ...".into(), cause: Cause::Content };
+        }
         Self { path: path.to_owned(), cause: cause.into() }
     }
 }

@@ -10,6 +10,8 @@ pub mod credentials;
 mod der;
 mod file;
 mod pem;
+#[cfg(test)]
+mod properties;
 pub mod table;
 pub mod text;
 pub mod toml;

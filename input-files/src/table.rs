@@ -9,14 +9,16 @@ pub const SEPARATORS: [char; 4] = ['\t', ';', '|', ','];
 #[must_use]
 pub fn cells(line: &str, separator: char) -> Vec<String> {
     let (mut cells, mut cell, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut is_blank = true;
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
             '"' if is_quoted && characters.next_if_eq(&'"').is_some() => cell.push('"'),
-            '"' if is_quoted || cell.trim().is_empty() => is_quoted = !is_quoted,
+            '"' if is_quoted || is_blank => is_quoted = !is_quoted,
             _ if character == separator && !is_quoted => cells.push(std::mem::take(&mut cell)),
             _ => cell.push(character),
         }
+        is_blank = cell.chars().next_back().is_none_or(|last| is_blank && last.is_whitespace());
     }
     cells.push(cell);
     cells.iter().map(|cell| cell.trim().to_owned()).collect()

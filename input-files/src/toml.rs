@@ -50,13 +50,15 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
     for (key, value) in table.get_ref() {
         find_numbers(key.get_ref(), value, text, &mut numbers);
     }
-    // Replacing them in the text, from its end, keeps the lines for errors.
+    // Replacing them in the text keeps the lines for errors.
     numbers.sort_by_key(|(span, _)| span.start);
-    let mut text = text.to_owned();
-    for (span, number) in numbers.into_iter().rev() {
-        text.replace_range(span, &number.to_string());
+    let (mut plain, mut copied) = (String::new(), 0);
+    for (span, number) in numbers {
+        plain.extend([&text[copied..span.start], &number.to_string()]);
+        copied = span.end;
     }
-    toml::from_str(&text).map_err(|error| explain(&error, &text))
+    plain.push_str(&text[copied..]);
+    toml::from_str(&plain).map_err(|error| explain(&error, &plain))
 }
 
 /// Collects the whole numbers that are written in another form, with their places.

@@ -72,6 +72,13 @@ pub fn number<N: TryFrom<u64>>(text: &str) -> Result<N, &'static str> {
     number.and_then(|number| N::try_from(number).ok()).ok_or(NOT_A_NUMBER)
 }
 
+/// Digits without their leading zeros, for numbers that Fabric does not read, and that are therefore never octal.
+#[must_use]
+pub fn unpadded(text: &str) -> &str {
+    let rest = text.trim_start_matches('0');
+    if !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()) { rest } else { text }
+}
+
 /// Does it look like `1,000` or `1.000`, which are a thousand in some countries and one in others?
 fn is_grouped(text: &str) -> bool {
     let mut groups = text.split(['.', ',', ' ', '\'']);
@@ -189,6 +196,7 @@ mod tests {
         }
         assert_eq!((number("007"), number("08443")), (Ok(7_u16), Ok(8443_u16)));
         assert_eq!(number::<u16>("07050"), Err(LEADING_ZERO));
+        assert_eq!(["07050", "0", "0x10", "0.5"].map(unpadded), ["7050", "0", "0x10", "0.5"]);
         for text in ["1.000", "7,050", "7 050", "1'000'000"] {
             assert_eq!(number::<u32>(text), Err(GROUPED), "{text}");
         }

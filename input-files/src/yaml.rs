@@ -252,9 +252,12 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
 /// early.
 fn size(node: &Node) -> usize {
     match &node.content {
-        Content::Nothing | Content::Text(_) => 1,
+        Content::Nothing => 1,
+        Content::Text(text) => 1 + text.len() / BYTES_PER_VALUE,
         Content::List(items) => items.iter().map(size).sum::<usize>() + 1,
-        Content::Section(entries) => entries.iter().map(|entry| size(&entry.value)).sum::<usize>() + 1,
+        Content::Section(entries) => {
+            entries.iter().map(|entry| entry.key.len() / BYTES_PER_VALUE + size(&entry.value)).sum::<usize>() + 1
+        }
     }
 }
 
@@ -264,6 +267,8 @@ const MERGE: &str = "<<";
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 32;
 const VALUES_MAX: usize = 100_000;
+/// A long text counts as several values, so that its aliases cannot fill the memory.
+const BYTES_PER_VALUE: usize = 512;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -344,5 +349,7 @@ mod tests {
             bomb.push_str(&format!("a{level}: &a{level} [{below}]\n"));
         }
         assert!(read(&bomb).unwrap_err().why.contains("more than"));
+        let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(1000));
+        assert!(read(&long).unwrap_err().why.contains("more than"));
     }
 }

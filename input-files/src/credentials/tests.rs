@@ -116,3 +116,23 @@ fn what_cannot_be_used_is_refused_by_name() {
         assert_eq!(certificates(bundle.as_bytes()).unwrap_err(), CredentialError::Damaged { line: 2 });
     }
 }
+
+#[test]
+fn a_key_that_is_no_block_is_not_published() {
+    let (certificate, key) = pair();
+    let (text, secret) = (pem::encode("CERTIFICATE", &certificate), pem::encode("PRIVATE KEY", &key));
+    let wide = secret.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for appended in [key, wide, secret[1..].into(), b"Private-Key: (256 bit)\npriv:\n  00:9f".into()] {
+        assert_eq!(certificates_for_fabric(&[text.as_bytes(), &appended].concat()).unwrap(), text.as_bytes());
+    }
+}
+
+#[test]
+fn fabric_finds_the_first_certificate_of_the_file() {
+    let leaf = pair().0;
+    let (first, second) = (pem::encode("CERTIFICATE", &leaf), pem::encode("CERTIFICATE", &pair().0));
+    let trusted = pem::encode("TRUSTED CERTIFICATE", &[&leaf[..], b"\x30\0"].concat());
+    for form in [format!("\u{feff}{first}{second}"), trusted + &second] {
+        assert_eq!(certificates_for_fabric(form.as_bytes()).unwrap(), format!("{first}{second}").as_bytes());
+    }
+}

@@ -207,7 +207,7 @@ fn parse_channel(text: &str) -> Result<ChannelId, String> {
 }
 
 fn parse_size(text: &str) -> Result<usize, String> {
-    parse_number(&value::bytes(text)?.to_string(), 0, SIZE_MAX)
+    parse_number(&value::bytes(value::unpadded(text))?.to_string(), 0, SIZE_MAX)
 }
 
 fn parse_outstanding(text: &str) -> Result<NonZeroUsize, String> {
@@ -215,7 +215,7 @@ fn parse_outstanding(text: &str) -> Result<NonZeroUsize, String> {
 }
 
 fn parse_opaque(text: &str) -> Result<usize, String> {
-    parse_number(&value::bytes(text)?.to_string(), 1, OPAQUE_MAX)
+    parse_number(&value::bytes(value::unpadded(text))?.to_string(), 1, OPAQUE_MAX)
 }
 
 fn parse_receivers(text: &str) -> Result<usize, String> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use input_files::unknown_key;
 use input_files::yaml::{Content, Entry, Node};
+use input_files::{unknown_key, value};
 
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
@@ -91,6 +91,8 @@ impl Collection {
     pub(super) fn add_environment(&mut self, environment: &Environment) {
         for (name, text) in environment.beginning_with(keys::PREFIX) {
             match keys::overridden_by(name) {
+                // An empty variable with quotes or a carriage return must not replace the file's value by the default.
+                Some(Place::Key(key)) if value::unquoted(text).is_empty() && !keys::LITERAL_KEYS.contains(&key) => {}
                 Some(Place::Key(key)) => {
                     let origin = Origin::Variable(name.to_owned());
                     self.settings.values.insert(key, Setting { written: Written::Text(text.to_owned()), origin });
@@ -120,12 +122,18 @@ impl Collection {
         let known: Vec<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
         let nearest = unknown_key::nearest(&lower, known.iter().map(String::as_str));
         let nearest = nearest.and_then(|nearest| names.iter().find(|name| name.eq_ignore_ascii_case(nearest)));
+        // Fabric calls `Security` the security level, and ignores a key of that name too.
+        let nearest = nearest.or_else(|| names.iter().find(|name| lower == name.to_ascii_lowercase() + "level"));
+        // Without its colon or the space after it, or between braces, a PIN or a part of it becomes a key.
+        let shown = match entry.value.content {
+            Content::Nothing if section.starts_with("General.BCCSP") => "...",
+            _ => entry.key.split_inclusive([':', '=', ' ']).next().unwrap_or_default(),
+        };
         let text = format!(
             "{}:{}: unknown key `{}`, which is ignored{}",
             self.settings.path.display(),
             entry.line,
-            // Without a space after its colon a value, which may be a PIN, is part of the key.
-            keys::join(section, entry.key.split_inclusive([':', '=']).next().unwrap_or_default()),
+            keys::join(section, shown),
             unknown_key::hint(nearest.copied())
         );
         self.unknown.push(Notice::warning(text));

@@ -109,6 +109,16 @@ pub(super) fn is_read(key: &str) -> bool {
 pub(super) const PREFIX: &str = "ORDERER_";
 
 pub(super) const WAL_DIR: &str = "Consensus.WALDir";
+/// The keys whose text is taken as it is, and for which no missing file would show a mistake.
+pub(super) const LITERAL_KEYS: [&str; 7] = [
+    "General.LocalMSPID",
+    "General.BCCSP.PKCS11.Library",
+    "General.BCCSP.PKCS11.Label",
+    "General.BCCSP.PKCS11.Pin",
+    "FileLedger.Location",
+    "Metrics.Statsd.Prefix",
+    WAL_DIR,
+];
 /// The name in Fabric's sample file.
 pub(super) const KEY_STORE: &str = "General.BCCSP.SW.FileKeyStore.KeyStore";
 /// The name that Fabric's orderer reads.

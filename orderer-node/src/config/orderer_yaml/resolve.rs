@@ -16,7 +16,7 @@ use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
 use super::error::{OrdererYamlError, Origin};
 use super::journals::SAMPLE_WAL;
-use super::keys::{KEY_STORE, KEY_STORE_PATH, WAL_DIR};
+use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
 use super::notice::Notice;
 use super::settings::Settings;
 use crate::config::{
@@ -275,16 +275,6 @@ fn throttling(settings: &Settings) -> Resolving<Throttling> {
     })
 }
 
-/// The keys whose text is taken as it is, and for which no missing file would show a mistake.
-const LITERAL_KEYS: [&str; 7] = [
-    "General.LocalMSPID",
-    "General.BCCSP.PKCS11.Library",
-    "General.BCCSP.PKCS11.Label",
-    "General.BCCSP.PKCS11.Pin",
-    "FileLedger.Location",
-    "Metrics.Statsd.Prefix",
-    WAL_DIR,
-];
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 7050;
 const DEFAULT_LEDGER: &str = "/var/hyperledger/production/orderer";

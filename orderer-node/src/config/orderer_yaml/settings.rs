@@ -100,7 +100,9 @@ impl Settings {
     }
 
     pub(super) fn number<N: TryFrom<u64>>(&self, key: &str) -> Reading<Option<N>> {
-        self.parsed(key, value::number)
+        // Fabric does not read our own section, so nothing in it is octal.
+        let is_ours = key.starts_with("BFT.");
+        self.parsed(key, |text| value::number(if is_ours { value::unpadded(text) } else { text }))
     }
 
     pub(super) fn port(&self, key: &str) -> Reading<Option<u16>> {
@@ -137,7 +139,7 @@ impl Settings {
         let items = self.items(key);
         let items =
             items.iter().flat_map(|item| value::unquoted(item).split([',', ' '])).filter(|item| !item.is_empty());
-        items.map(|item| value::number(item).map_err(|_| wrong(item))).collect()
+        items.map(|item| value::number(value::unpadded(item)).map_err(|_| wrong(item))).collect()
     }
 
     /// The entries of a list of sections; `None` if something else was written.

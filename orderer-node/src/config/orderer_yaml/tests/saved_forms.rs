@@ -86,3 +86,35 @@ fn the_pin_is_never_shown() {
         assert!(!format!("{read:?}").contains("987654"), "{read:?}");
     }
 }
+
+#[test]
+fn a_blank_variable_leaves_the_value_of_the_file() {
+    let text = MINIMAL.replace("  TLS:\n", "  TLS:\n    ClientAuthRequired: true\n");
+    for blank in ["\r", " ", "\"\""] {
+        let loaded = parse_with(&text, &[("ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", blank)]).unwrap();
+        assert!(loaded.config.tls.unwrap().client_auth_required, "{blank:?}");
+    }
+}
+
+#[test]
+fn numbers_of_our_own_section_may_have_leading_zeros() {
+    let with = |interval: &str, id: &str| {
+        config(&format!("{MINIMAL}BFT:\n  Ordering: {{CheckpointInterval: {interval}, Leaders: [{id}]}}\n"))
+    };
+    assert_eq!(with("0100", "010"), with("100", "10"));
+}
+
+#[test]
+fn a_pin_that_became_a_key_is_not_shown() {
+    for pin in ["Pin 9876", "Pin:9876", "Pin: 12,9876", "Pin 9876 Label: a"] {
+        let text = MINIMAL.replace("General:\n", &format!("General:\n  BCCSP: {{PKCS11: {{{pin}}}}}\n"));
+        let said = notices(&text, &[]).concat();
+        assert!(said.contains("unknown key") && !said.contains("9876"), "{said}");
+    }
+}
+
+#[test]
+fn security_level_is_ignored_as_in_fabric_with_the_right_key_named() {
+    let text = MINIMAL.replace("General:\n", "General:\n  BCCSP: {SW: {SecurityLevel: 384}}\n");
+    assert!(notices(&text, &[]).concat().ends_with("which is ignored; did you mean `Security`?"));
+}

@@ -9,6 +9,8 @@ pub(super) fn read(text: &str) -> Result<Matrix, MatrixError> {
     let Some(((line, header), rows)) = rows.split_first() else { return Err(MatrixError::Empty) };
     let sites = read_header(header).map_err(|what| MatrixError::Line { line: *line, what })?;
     let mut written: Vec<Option<Vec<Option<RoundTrip>>>> = vec![None; sites.len()];
+    let has_decimal_commas =
+        separator == ';' || rows.iter().flat_map(|(_, cells)| &cells[1..]).any(|it| it.contains(','));
     // A header that is repeated for each page says nothing new.
     for (line, cells) in rows.iter().filter(|(_, cells)| cells != header) {
         let wrong = |what: String| MatrixError::Line { line: *line, what };
@@ -19,8 +21,11 @@ pub(super) fn read(text: &str) -> Result<Matrix, MatrixError> {
             let advice = if may_be_split { "; between commas, decimals need a point" } else { "" };
             return Err(wrong(format!("{} round trips for {} sites{advice}", cells.len(), sites.len())));
         }
-        let cells =
-            cells.iter().map(|cell| read_cell(cell, separator)).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
+        let cells = cells
+            .iter()
+            .map(|cell| read_cell(cell, has_decimal_commas))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(wrong)?;
         if written[row].replace(cells).is_some() {
             return Err(wrong(format!("{name} has a line already")));
         }
@@ -104,13 +109,13 @@ fn without_padding(cells: &[String], count: usize) -> &[String] {
     &cells[..filled.max(count).min(cells.len())]
 }
 
-fn read_cell(cell: &str, separator: char) -> Result<Option<RoundTrip>, String> {
+fn read_cell(cell: &str, has_decimal_commas: bool) -> Result<Option<RoundTrip>, String> {
     if NO_VALUE.iter().any(|word| word.eq_ignore_ascii_case(cell)) {
         return Ok(None);
     }
     let millis = |text: &str| {
         let number = text.trim().trim_end_matches("ms").trim_end();
-        if is_ambiguous(number, separator) {
+        if is_ambiguous(number, has_decimal_commas) {
             return Err(format!(
                 "{cell:?} may have decimals or thousands; write thousands without a separator, or \
                                 fewer than three decimals"
@@ -124,9 +129,9 @@ fn read_cell(cell: &str, separator: char) -> Result<Option<RoundTrip>, String> {
     Ok(Some(RoundTrip { mean_ms: millis(mean)?, deviation_ms: millis(deviation)? }))
 }
 
-/// `1,234` is a time in range in both of its meanings. So is `1.234` where semicolons hint at decimal commas.
-fn is_ambiguous(number: &str, separator: char) -> bool {
-    let marks: &[char] = if separator == ';' { &[',', '.'] } else { &[','] };
+/// `1,234` is a time in range in both of its meanings. So is `1.234` where semicolons or other cells hint at decimal commas.
+fn is_ambiguous(number: &str, has_decimal_commas: bool) -> bool {
+    let marks: &[char] = if has_decimal_commas { &[',', '.'] } else { &[','] };
     let is_grouped = |(whole, rest): (&str, &str)| whole.len() == 1 && whole != "0" && rest.len() == 3;
     number.split_once(marks).is_some_and(is_grouped)
 }
@@ -159,10 +164,25 @@ mod tests {
     }
 
     #[test]
+    fn no_table_causes_a_panic() {
+        let cells = ["site", "a", "A", "ß", "", " ", "\"", "-", "#", "1", "1,5/2", "\n", ",", ";", "\t", "|"];
+        // Every text of three pieces, after each of two beginnings.
+        for start in ["", "site,a,ß\na,"] {
+            for number in 0..cells.len().pow(3) {
+                let rest: String = (0..3).map(|digit| cells[number / cells.len().pow(digit) % cells.len()]).collect();
+                if let Ok(matrix) = read(&format!("{start}{rest}")) {
+                    assert!(matrix.rows.iter().all(|row| row.len() == matrix.sites.len()), "{start}{rest}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn what_could_be_misread_is_refused() {
         for (text, cause) in [
             ("site;a;b\na;;1,234\n", "line 2: \"1,234\" may have decimals or thousands"),
             ("site;a;b\na;;1.234\n", "line 2: \"1.234\" may have decimals or thousands"),
+            ("site\ta\tb\na\t\t1.234\nb\t987,5\t\n", "line 2: \"1.234\" may have decimals or thousands"),
             ("site,a,b\na,0,10,5\n", "decimals need a point"),
             ("site,a,b\na,0,1 s\n", "is not a time in ms"),
             ("site,a,b\na,0,1\ntotal,0,1\n", "line 3: \"total\" is no site"),
