@@ -1,6 +1,7 @@
 //! The life cycle of a node's process, from the resolved configuration to its last log line.
 
 mod connections;
+mod journal_folder;
 mod services;
 
 use std::path::PathBuf;
@@ -132,6 +133,7 @@ impl Node {
             .with_context(|| files.key.display().to_string())?;
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
+        journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
         let channels = Channels::new().context("cannot start the thread that syncs ledgers")?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;

@@ -76,7 +76,10 @@ fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loade
     let (mut settings, mut notices) = collect(&text, &path, environment)?;
     paths::locate(&mut settings, working_dir, &mut notices);
     let mut config = resolve::resolve(&settings, environment, &mut notices)?;
-    config.journal_dir = config.journal_dir.and_then(|wal| journals::place(wal, &config.data_dir, &mut notices));
+    if let Some(wal) = config.journal_dir.take() {
+        let place = journals::place(wal, &config.data_dir, &mut notices);
+        config.journal_dir = place.map_err(|why| settings.wrong(keys::WAL_DIR, why))?;
+    }
     Ok((Loaded { path, config, notices }, settings))
 }
 

@@ -3,6 +3,7 @@
 //! A journal holds the votes of a replica. So journals stay wherever they are, and only a node without any has a
 //! choice.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -13,12 +14,27 @@ use super::notice::Notice;
 pub(super) const SAMPLE_WAL: &str = "/var/hyperledger/production/orderer/etcdraft/wal";
 
 /// The folder for journals, given that `Consensus.WALDir` is `wal`; none if they are kept in the data folder.
-pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) -> Option<PathBuf> {
+///
+/// # Errors
+/// It cannot be told which journals are the latest. The text goes on a sentence that begins with the key.
+pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) -> Result<Option<PathBuf>, String> {
     let groups = data_dir.join("groups");
     let is_fabrics = wal == Path::new(SAMPLE_WAL) || entries(&wal).any(|channel| holds_fabrics_log(&channel));
-    let why_not = if holds_ours(&wal) {
+    let (outside, inside) = (journals(&wal, "")?, journals(&groups, "journal")?);
+    let why_not = if let Some(one) = outside.first() {
+        // A link from one place to the other is the same journal.
+        if let Some(other) = inside.iter().find(|journal| !outside.contains(journal)) {
+            return Err(format!(
+                "holds journals ({}), and so does the data folder ({}). With an older one this node could vote twice. \
+                 Keep the journal that each group has written last, all in one of the two places, and delete the \
+                 others. If in doubt, delete {} and all journals: the node then returns as after a lost disk",
+                one.display(),
+                other.display(),
+                groups.display()
+            ));
+        }
         None
-    } else if entries(&groups).any(|group| entries(&group.join("journal")).next().is_some()) {
+    } else if !inside.is_empty() {
         Some("where this node has them already; to use it, stop the node and move each GROUP/journal to GROUP in it")
     } else {
         // A disk of its own was meant for the journals.
@@ -29,7 +45,10 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
             "{WAL_DIR} is not used: journals are kept in {}, {why}",
             groups.display()
         )));
-        return None;
+        notices.push(Notice::information(format!(
+            "releases before 0.2.0 look for journals in {WAL_DIR}: unset it before you go back to one"
+        )));
+        return Ok(None);
     }
     if is_fabrics {
         notices.push(Notice::warning(format!(
@@ -38,13 +57,35 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
             wal.display()
         )));
     }
-    Some(wal)
+    Ok(Some(wal))
 }
 
 /// Is there the journal of a group in this folder?
 pub(super) fn holds_ours(wal: &Path) -> bool {
-    let is_group = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    entries(wal).any(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is_group))
+    journals(wal, "").is_ok_and(|found| !found.is_empty())
+}
+
+/// The folders `GROUP/below` in `folder` that hold a journal. What cannot be listed may hold one, so that is an error.
+fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
+    let is_group = |name: &&String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let mut found = Vec::new();
+    for group in names(folder)?.iter().filter(is_group) {
+        let journal = folder.join(group).join(below);
+        if names(&journal)?.iter().any(|file| file.starts_with("journal-")) {
+            found.push(journal.canonicalize().unwrap_or(journal));
+        }
+    }
+    Ok(found)
+}
+
+fn names(folder: &Path) -> Result<Vec<String>, String> {
+    let list = || -> std::io::Result<Vec<String>> {
+        std::fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    };
+    list().or_else(|error| match error.kind() {
+        ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(Vec::new()),
+        _ => Err(format!("is set, and {} cannot be searched for journals: {error}", folder.display())),
+    })
 }
 
 /// Both etcdraft and SmartBFT write files that end so, in a folder for each channel.

@@ -81,7 +81,7 @@ fn deleting_the_log_that_fabric_left_deletes_no_journal() {
     assert_eq!(machine.journals(), (Some(machine.path("config/wal")), String::new()), "Fabric was never here");
     machine.add("wal/channel/0000000000000000-0000000000000000.wal");
     let (place, said) = machine.journals();
-    assert!(place.is_none() && said.ends_with("apart from the write-ahead log of Fabric"), "{place:?} {said}");
+    assert!(place.is_none() && said.contains("apart from the write-ahead log of Fabric"), "{place:?} {said}");
     machine.add(&format!("data/groups/{}/journal/journal-000001.log", "a".repeat(64)));
     std::fs::remove_dir_all(machine.path("wal")).unwrap();
     assert_eq!(machine.journals().0, None, "they are still found");
@@ -93,4 +93,24 @@ fn journals_that_lie_beside_the_log_of_fabric_are_still_found() {
     let machine = Machine::with(&["a.crt", "a.key", "wal/channel/0.wal", &journal, "config/wal/other"]);
     let (place, said) = machine.journals();
     assert!(place == Some(machine.path("wal")) && said.contains("never delete"), "{place:?} {said}");
+}
+
+#[test]
+fn journals_in_two_places_stop_the_node() {
+    let group = "a".repeat(64);
+    let inside = format!("data/groups/{group}/journal/journal-000001.log");
+    let machine = Machine::with(&["a.crt", "a.key", &inside, &format!("wal/{group}/lock")]);
+    assert_eq!(machine.journals().0, None, "the folder that a failed start has left is no journal");
+    machine.add(&format!("wal/{group}/journal-000007.log"));
+    let error = machine.load(&[("ORDERER_CONSENSUS_WALDIR", "wal")]).unwrap_err().to_string();
+    assert!(error.contains("Consensus.WALDir holds journals") && error.contains("vote twice"), "{error}");
+}
+
+#[test]
+fn a_key_in_the_place_of_its_path_is_not_shown() {
+    let machine = Machine::with(&["a.crt", "a.key"]);
+    for key in ["-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----", "LS0tLS1CRUdJTiBQc2VjcmV0"] {
+        let error = machine.load(&[("ORDERER_GENERAL_TLS_PRIVATEKEY", key)]).unwrap_err().to_string();
+        assert!(error.contains("the content of a file") && !error.contains("c2VjcmV0"), "{error}");
+    }
 }
