@@ -7,8 +7,9 @@ use proptest::test_runner::RngSeed;
 use crate::{address, credentials, table, text, toml, value, yaml};
 
 /// Separated by `|`.
-const TOKENS: &str = "a|t_ms|ü|東|0|1|07|0x|1.5|1e3|99999999999999999999|.|,|;|_|-|+|s|h|µs|MB| |\t|\u{a0}|\u{feff}|\n|\r|\
-                      :|: | = |- |[|]|{|}|\"|'|“|”|#|&a |*a|<<: |\\n|\0|-----BEGIN |-----END |CERTIFICATE|-----|MAMCAQE=";
+const TOKENS: &str = "a|t_ms|ü|東|0|1|07|0x|1.5|1e3|99999999999999999999|.|,|;|_|-|+|s|h|µs|MB| |\t|\u{a0}|\
+                      \u{feff}|\n|\r|:|: | = |- |[|]|{|}|\"|'|“|”|#|&a |*a|<<: |\\n|\0|\
+                      -----BEGIN |-----END |CERTIFICATE|-----|MAMCAQE=";
 
 fn texts() -> impl Strategy<Value = String> {
     let tokens: Vec<&str> = TOKENS.split('|').collect();

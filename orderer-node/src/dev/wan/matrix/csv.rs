@@ -129,7 +129,7 @@ fn read_cell(cell: &str, has_decimal_commas: bool) -> Result<Option<RoundTrip>, 
     Ok(Some(RoundTrip { mean_ms: millis(mean)?, deviation_ms: millis(deviation)? }))
 }
 
-/// `1,234` is a time in range in both of its meanings. So is `1.234` where semicolons or other cells hint at decimal commas.
+/// `1,234` is a time in range in both of its meanings. So is `1.234` in a table with decimal commas.
 fn is_ambiguous(number: &str, has_decimal_commas: bool) -> bool {
     let marks: &[char] = if has_decimal_commas { &[',', '.'] } else { &[','] };
     let is_grouped = |(whole, rest): (&str, &str)| whole.len() == 1 && whole != "0" && rest.len() == 3;
