@@ -15,6 +15,7 @@ mod made_channel;
 mod policies;
 mod policy_fit;
 mod random;
+mod real_blocks;
 mod real_channels;
 mod spelling;
 mod tls_authorities;
