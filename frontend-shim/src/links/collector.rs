@@ -261,13 +261,13 @@ impl Collector {
             ledger.append(number, assemble(number, &certified, data)?)?;
             Ok(ledger.certify(number, slot0(&certified))?)
         };
-        tokio::task::spawn_blocking(|| Stage::Collect.within(storing)).await.map_err(|_| CollectorError::Ended)?
+        on_blocking_thread(|| Stage::Collect.within(storing)).await?
     }
 
     async fn certify(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
         let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(certified));
         let writing = move || ledger.certify(number, slot0);
-        Ok(tokio::task::spawn_blocking(writing).await.map_err(|_| CollectorError::Ended)??)
+        Ok(on_blocking_thread(writing).await??)
     }
 
     fn reject_body(&mut self, replica: ReplicaId, what: &str) {
@@ -353,3 +353,34 @@ fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehav
 }
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs work on the ledger. A runtime that shuts down cancels such work, which is no failure of the channel: the
+/// collector then waits to be dropped.
+async fn on_blocking_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CollectorError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => Ok(result),
+        Err(error) if error.is_cancelled() => std::future::pending().await,
+        Err(_) => Err(CollectorError::Ended),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_process_that_stops_reports_no_failure_of_the_ledger() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        assert_eq!(runtime.block_on(on_blocking_thread(|| 7)).unwrap(), 7);
+        let panicked = runtime.block_on(on_blocking_thread::<()>(|| panic!("on purpose")));
+        assert!(matches!(panicked, Err(CollectorError::Ended)));
+
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let _entered = handle.enter();
+        assert!(on_blocking_thread(|| 7).now_or_never().is_none());
+    }
+}
