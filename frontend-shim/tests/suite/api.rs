@@ -8,4 +8,5 @@ mod corpus_deliver;
 mod deliver;
 mod health;
 mod readers;
+mod status;
 mod traffic;

@@ -1,4 +1,4 @@
-//! Broadcast through a real gRPC client: the admission table, order of answers, bounds, sockets; health and status.
+//! Broadcast through a real gRPC client.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,29 +17,27 @@ use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::BROADCAST_PATH;
 use frontend_shim::channels::{Channel, ChannelState};
 use frontend_shim::limits::{BROADCAST_OUTSTANDING_MAX, MESSAGE_BYTES_MAX};
-use frontend_shim::process::status::{self, StatusReport};
 use futures::StreamExt;
 use futures::future::join_all;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 
 use crate::support::chain::{self, CHANNEL, creator, envelope, signed, writer};
 use crate::support::server::{Accepting, PATIENCE, SILENCE, Scripted, Server, envelopes};
 
-fn normal(data: &[u8]) -> Bytes {
+pub(super) fn normal(data: &[u8]) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, data)
 }
 
-async fn open(client: &AtomicBroadcastClient, sent: Vec<Bytes>) -> Streaming<Bytes> {
+pub(super) async fn open(client: &AtomicBroadcastClient, sent: Vec<Bytes>) -> Streaming<Bytes> {
     client.clone().broadcast(envelopes(sent)).await.unwrap()
 }
 
 /// The next answer; `None` is the end of the stream with gRPC status OK.
-async fn next(answers: &mut Streaming<Bytes>) -> Option<(Status, String)> {
+pub(super) async fn next(answers: &mut Streaming<Bytes>) -> Option<(Status, String)> {
     let item = tokio::time::timeout(PATIENCE, answers.next()).await.expect("an answer comes");
     let answer = broadcast_response(item?.unwrap()).unwrap();
     Some((Status::try_from(answer.status).unwrap(), answer.info))
@@ -49,7 +47,7 @@ async fn is_silent(answers: &mut Streaming<Bytes>) -> bool {
     tokio::time::timeout(SILENCE, answers.next()).await.is_err()
 }
 
-const SUCCESS: (Status, String) = (Status::Success, String::new());
+pub(super) const SUCCESS: (Status, String) = (Status::Success, String::new());
 
 #[tokio::test]
 async fn envelopes_are_judged_as_fabric_does() {
@@ -422,50 +420,4 @@ async fn a_storm_of_cancelled_streams_leaves_the_connection_alone() {
     }
     assert_eq!(next(&mut open(&client, vec![normal(b"last")]).await).await.unwrap(), SUCCESS);
     assert_eq!(server.counters.report().connections_opened, 1);
-}
-
-#[tokio::test]
-async fn health_is_told_over_both_sockets() {
-    let server = Server::new(1, Arc::new(Accepting));
-    for mut client in [server.tcp_client().await, server.unix_client()] {
-        for service in ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"] {
-            let request = if service.is_empty() {
-                Bytes::new()
-            } else {
-                Bytes::from([&[0x0a, service.len() as u8], service.as_bytes()].concat())
-            };
-            assert_eq!(client.check_health(request).await.unwrap(), &[0x08, 0x01][..], "{service}");
-        }
-        let unknown = client.check_health(Bytes::from_static(b"\x0a\x01x")).await.unwrap_err();
-        assert_eq!(unknown.code(), Code::NotFound);
-        let garbage = client.check_health(Bytes::from_static(b"\xff")).await.unwrap_err();
-        assert_eq!(garbage.code(), Code::Internal);
-    }
-}
-
-#[tokio::test]
-async fn the_status_report_is_fetched_over_its_socket() {
-    let server = Server::new(5, Arc::new(Accepting));
-    let client = server.tcp_client().await;
-    assert_eq!(next(&mut open(&client, vec![normal(b"data")]).await).await.unwrap(), SUCCESS);
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("status");
-    let (channels, counters) = (server.channels.clone(), Arc::clone(&server.counters));
-    let report = Arc::new(move || {
-        let mut report = StatusReport::of(&channels, &counters);
-        report.sections.insert("relay".into(), serde_json::json!({ "waiting": 3 }));
-        report
-    });
-    let task = tokio::spawn(status::serve(UnixListener::bind(&path).unwrap(), report));
-    let report = status::fetch(&path).await.unwrap();
-    let [channel] = &report.channels[..] else { panic!("{report:?}") };
-    assert_eq!((channel.id.as_str(), channel.state.as_str()), (CHANNEL, "open"));
-    assert_eq!((channel.height, channel.certified_height), (5, 5));
-    assert_eq!(channel.tip, Some(hex::encode(Block::decode(chain::real(4)).unwrap().header.unwrap().hash())));
-    assert_eq!(report.counters.broadcast["SUCCESS"], 1);
-    assert_eq!(report.sections["relay"]["waiting"], 3);
-    task.abort();
-    let _ = task.await;
-    let gone = status::fetch(&dir.path().join("status")).await.unwrap_err();
-    assert!(gone.to_string().contains("nobody answers on"), "{gone}");
 }

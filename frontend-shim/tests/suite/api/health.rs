@@ -1,4 +1,4 @@
-//! `Watch` and `List` of the health service.
+//! The gRPC health service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,4 +64,23 @@ async fn the_list_names_every_service_as_serving() {
     let list: List = prost::Message::decode(server.tcp_client().await.list_health().await.unwrap()).unwrap();
     let expected = ["", "grpc.health.v1.Health", "orderer.AtomicBroadcast"];
     assert_eq!(list.statuses, expected.map(|service| (service.to_owned(), SERVING.to_vec())).into());
+}
+
+#[tokio::test]
+async fn health_is_told_over_both_sockets() {
+    let server = Server::new(1, Arc::new(Accepting));
+    for mut client in [server.tcp_client().await, server.unix_client()] {
+        for service in ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"] {
+            let request = if service.is_empty() {
+                Bytes::new()
+            } else {
+                Bytes::from([&[0x0a, service.len() as u8], service.as_bytes()].concat())
+            };
+            assert_eq!(client.check_health(request).await.unwrap(), &[0x08, 0x01][..], "{service}");
+        }
+        let unknown = client.check_health(Bytes::from_static(b"\x0a\x01x")).await.unwrap_err();
+        assert_eq!(unknown.code(), Code::NotFound);
+        let garbage = client.check_health(Bytes::from_static(b"\xff")).await.unwrap_err();
+        assert_eq!(garbage.code(), Code::Internal);
+    }
 }
