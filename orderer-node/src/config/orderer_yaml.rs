@@ -32,6 +32,7 @@ use input_files::yaml::{self, NotYaml};
 use self::collect::Collection;
 pub use self::environment::Environment;
 pub use self::error::{OrdererYamlError, Origin};
+pub(crate) use self::journals::holds_journals;
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;
 use crate::config::Resolved;

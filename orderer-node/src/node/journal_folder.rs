@@ -1,8 +1,8 @@
 //! Ties a data folder to the folder of its journals, if that is another one.
 //!
-//! A volume that is not mounted looks like a lost disk. A replica would begin a new journal, and once the volume is
+//! A volume that is not mounted looks like a lost disk. The replica begins a new journal, and once the volume is
 //! back it would continue the old one, which lacks its latest votes. So both folders hold the same random id, and a
-//! node that has groups starts only if they agree.
+//! node that has groups uses the journals that it finds only if the ids agree.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -10,10 +10,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
+use crate::config::orderer_yaml::holds_journals;
+
 /// Checks that the journals are those of the last start, and records their folder for the next.
 ///
 /// # Errors
-/// The journals were in another folder, or the disk fails.
+/// The folder holds other journals than those, or the disk fails.
 pub(super) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
     let (record, groups) = (data_dir.join(RECORD), data_dir.join("groups"));
     let has_groups =
@@ -23,12 +25,14 @@ pub(super) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
     if let Some((id, was)) = recorded.as_deref().map(|text| text.split_once('\n').unwrap_or((text, "")))
         && has_groups
         && found.as_deref() != Some(id)
+        && let Some(folder) = journal_dir.filter(|folder| holds_journals(folder))
     {
         bail!(
-            "the journals of this node were in {was} at its last start, and {} is not that folder or has been emptied. \
-             Mount the volume, or correct Consensus.WALDir. If the journals are lost for good, or you have moved them \
-             there, delete {}. Never do that to use an older copy: the node could vote twice",
-            journal_dir.unwrap_or(&groups).display(),
+            "the journals of this node were in {was} at its last start, and {} holds other journals. With older ones \
+             the node could vote twice. Mount the right volume, or correct Consensus.WALDir. If the node has run \
+             without these journals, delete them: it then returns as after a lost disk. Only if you have just moved \
+             them there, delete {}",
+            folder.display(),
             record.display()
         );
     }
@@ -89,28 +93,30 @@ const RECORD: &str = "journal-folder";
 mod tests {
     use super::*;
 
+    fn write_journal(folder: &Path) {
+        let group = folder.join("a".repeat(64));
+        fs::create_dir_all(&group).unwrap();
+        fs::write(group.join("journal-000000.log"), "").unwrap();
+    }
+
     #[test]
-    fn a_node_with_groups_starts_only_with_the_journals_of_its_last_start() {
+    fn a_node_starts_without_journals_but_never_with_those_that_it_has_run_without() {
         let machine = tempfile::tempdir().unwrap();
         let [data, wal, away] = ["data", "wal", "away"].map(|name| machine.path().join(name));
-        let refused = |folder: Option<&Path>| {
-            let error = pair(&data, folder).unwrap_err().to_string();
-            assert!(error.contains("at its last start") && error.contains("Mount the volume"), "{error}");
-        };
         fs::create_dir_all(data.join("groups/a")).unwrap();
         pair(&data, Some(&wal)).unwrap();
+        write_journal(&wal);
         fs::rename(&wal, &away).unwrap();
-        refused(Some(&wal));
-        refused(None);
         pair(&data, Some(&away)).expect("the folder may be mounted elsewhere");
 
-        fs::remove_file(data.join(RECORD)).unwrap();
-        pair(&data, Some(&wal)).expect("the operator has declared the journals lost");
-        refused(Some(&away));
+        pair(&data, Some(&wal)).expect("an empty folder is a lost disk, which the node repairs");
+        write_journal(&wal);
+        let error = pair(&data, Some(&away)).unwrap_err().to_string();
+        assert!(error.contains("at its last start") && error.contains("holds other journals"), "{error}");
+        pair(&data, Some(&wal)).expect("the new journals are still the right ones");
 
-        fs::remove_dir_all(data.join("groups/a")).unwrap();
-        fs::remove_dir_all(&wal).unwrap();
-        pair(&data, Some(&wal)).expect("a restored node has no groups");
+        fs::remove_file(data.join(RECORD)).unwrap();
+        pair(&data, Some(&away)).expect("the operator has declared the journals moved");
         pair(&data, None).unwrap();
         assert!(!data.join(RECORD).exists());
     }

@@ -61,7 +61,7 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
 }
 
 /// Is there the journal of a group in this folder?
-pub(super) fn holds_ours(wal: &Path) -> bool {
+pub(crate) fn holds_journals(wal: &Path) -> bool {
     journals(wal, "").is_ok_and(|found| !found.is_empty())
 }
 
