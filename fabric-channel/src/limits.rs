@@ -49,3 +49,7 @@ pub const POLICY_TEXT_BYTES_MAX: usize = 1024;
 
 /// Cached results of certificate signature checks; some hundred kilobytes in all.
 pub const KNOWN_SIGNATURES_MAX: usize = 4096;
+
+/// Signature checks under the intermediates that a TLS client presents. A client chooses these keys before it is
+/// authenticated, and the checks run in the task of its handshake. Go allows [`CHAIN_SIGNATURE_CHECKS_MAX`].
+pub const CLIENT_INTERMEDIATE_CHECKS_MAX: usize = 10;

@@ -13,7 +13,7 @@ use aws_lc_rs::digest::{self, Digest};
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::limits::CHAIN_SIGNATURE_CHECKS_MAX;
+use crate::limits::{CHAIN_SIGNATURE_CHECKS_MAX, CLIENT_INTERMEDIATE_CHECKS_MAX};
 use crate::x509::certificate::Certificate;
 use crate::x509::error::CertificateError;
 
@@ -114,7 +114,9 @@ impl CaTree {
 
     /// Checks that some chain leads from the certificate of a TLS client to a root, at this time.
     pub(crate) fn check_tls_client(&self, certificate: &Certificate, now_unix_s: i64) -> Result<(), ChainError> {
-        let mut chains = Search::new(self, Some(now_unix_s)).run(certificate)?;
+        let mut search = Search::new(self, Some(now_unix_s));
+        search.intermediates_left = CLIENT_INTERMEDIATE_CHECKS_MAX;
+        let mut chains = search.run(certificate)?;
         keep_sound(&mut chains, check_client_usage)
     }
 
@@ -165,6 +167,8 @@ struct Search<'a> {
     /// Without it dates are not checked.
     now_unix_s: Option<i64>,
     checks: usize,
+    /// How many more times an intermediate may be tried.
+    intermediates_left: usize,
     has_unverifiable: bool,
     chains: Vec<Chain>,
     last_refusal: Option<ChainError>,
@@ -172,7 +176,15 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(tree: &'a CaTree, now_unix_s: Option<i64>) -> Self {
-        Self { tree, now_unix_s, checks: 0, has_unverifiable: false, chains: Vec::new(), last_refusal: None }
+        Self {
+            tree,
+            now_unix_s,
+            checks: 0,
+            intermediates_left: usize::MAX,
+            has_unverifiable: false,
+            chains: Vec::new(),
+            last_refusal: None,
+        }
     }
 
     /// All chains from the leaf to a root; at least one.
@@ -198,6 +210,11 @@ impl<'a> Search<'a> {
             }
         }
         for intermediate in likely_issuers(&self.tree.intermediates, child) {
+            if self.intermediates_left == 0 {
+                self.last_refusal = Some(ChainError::TooManyChecks);
+                return;
+            }
+            self.intermediates_left -= 1;
             if self.may_follow(chain, child, intermediate) && self.is_sound(chain, intermediate, true) {
                 self.extend(&appended(chain, intermediate));
             }

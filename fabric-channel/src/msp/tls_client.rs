@@ -10,7 +10,8 @@ use crate::x509::certificate::Certificate;
 ///
 /// # Errors
 /// Why there is no valid chain. [`ChainError::KeyUsage`] is about client authentication here, and
-/// [`ChainError::OutsideOfValidity`] about the given time.
+/// [`ChainError::OutsideOfValidity`] about the given time. [`ChainError::TooManyChecks`] is also about
+/// [`crate::limits::CLIENT_INTERMEDIATE_CHECKS_MAX`].
 pub fn check_tls_client(
     roots: &[Certificate],
     (certificate, intermediates): (&Certificate, Vec<Certificate>),

@@ -1,4 +1,4 @@
-//! Accepts the TLS certificates of exactly those clients that Fabric's listeners accept.
+//! Accepts the TLS certificates of clients by the rules of Fabric's listeners.
 //!
 //! The verifier of rustls differs from Go's in both directions. It refuses a client certificate of version 1 or with
 //! `CA:TRUE`, which OpenSSL makes by default. It also lets anything in the list of roots issue certificates, even an
@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use fabric_channel::limits::CLIENT_INTERMEDIATE_CHECKS_MAX;
 use fabric_channel::{Certificate, ChainError, check_tls_client};
 use replica_host::tls::trusted_clients::ChainVerifier;
 use rustls::{CertificateError, OtherError};
@@ -41,10 +42,17 @@ impl ChainVerifier for Roots {
             ChainError::UnknownAuthority => CertificateError::UnknownIssuer,
             ChainError::OutsideOfValidity => CertificateError::Expired,
             ChainError::KeyUsage => CertificateError::InvalidPurpose,
+            ChainError::TooManyChecks => other(TooManyChecks),
             error => other(error),
         })?)
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the search for its chain takes too many steps; at most {CLIENT_INTERMEDIATE_CHECKS_MAX} intermediates are tried"
+)]
+struct TooManyChecks;
 
 fn other(error: impl std::error::Error + Send + Sync + 'static) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(error)))

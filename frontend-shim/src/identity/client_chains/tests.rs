@@ -132,3 +132,15 @@ async fn only_a_valid_authority_issues_certificates() {
         assert_eq!(is_served(&root, &[&client, &middle], &client.key).await, may_issue);
     }
 }
+
+/// Here Fabric goes on, up to 100.
+#[tokio::test]
+async fn a_client_has_at_most_ten_of_its_intermediates_tried() {
+    let mut authorities = vec![made(None, authority)];
+    for intermediates in 1..=11 {
+        authorities.push(made(authorities.last(), authority));
+        let client = made(authorities.last(), plain);
+        let chain: Vec<_> = [&client].into_iter().chain(authorities.iter().rev()).collect();
+        assert_eq!(is_served(&authorities[0], &chain, &client.key).await, intermediates <= 10, "{intermediates}");
+    }
+}
