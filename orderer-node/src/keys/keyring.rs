@@ -14,11 +14,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_channel::{Msp, PublicKey};
+use fabric_channel::{KeyAlgorithm, Msp, PublicKey};
 use mod_smart::codec::CodecError;
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::keys::frontend::Credential;
-use replica_host::keys::{PinnedKey, VoteKeys};
+use replica_host::keys::{PinnedKey, VoteBinding, VoteKeys};
 use replica_host::mesh::Announcements;
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::Frame;
@@ -45,10 +45,8 @@ impl NodeKeyring {
     /// frontends.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
-        let pinned =
-            |key: PublicKey| PinnedKey::new(move |message, signature| key.verifies_statement(message, signature));
         Self {
-            vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(pinned).collect())),
+            vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(verifier_of_bindings).collect())),
             levels: Levels::new(group, pins),
             admission: FrontendAdmission::new(group, authorities),
             frontends: Frontends::default(),
@@ -191,6 +189,16 @@ impl std::fmt::Debug for NodeKeyring {
     }
 }
 
+/// Bytes after an ECDSA signature are ignored, so anybody can pad a binding until the first release cannot decode it.
+/// Proofs would then hold votes that only some members can verify.
+fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
+    let is_rsa = key.algorithm() == KeyAlgorithm::Rsa;
+    PinnedKey::new(move |statement, signature| {
+        (is_rsa || signature.len() <= VoteBinding::SHORT_SIGNATURE_BYTES_MAX)
+            && key.verifies_statement(statement, signature)
+    })
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -202,12 +210,33 @@ mod tests {
 
     use super::*;
     use crate::keys::FRONTENDS_PER_CERTIFICATE_MAX;
-    use crate::keys::test_authority::TestAuthority;
+    use crate::keys::test_authority::{TestAuthority, pinned};
+    use crate::keys::{BindError, BindingReject, VoteKey};
 
     const GROUP: GroupId = GroupId([7; 32]);
 
     fn credential(identity: &TlsIdentity, key: &FrontendKey) -> Credential {
         Credential::issue(GROUP, key.id(), identity).unwrap()
+    }
+
+    #[test]
+    fn padded_statements_are_valid_as_far_as_earlier_releases_accept_them() {
+        let ((key, public), me) = (pinned(), ReplicaId(0));
+        let keyring = NodeKeyring::new(GROUP, vec![public], Vec::new());
+        let padded = |statement: &[u8], bytes| {
+            let mut signature = key.sign(statement);
+            signature.resize(bytes, 0);
+            signature
+        };
+        let bind = |bytes| {
+            let sign = |statement: &[u8]| Ok::<_, ()>(padded(statement, bytes));
+            keyring.vote_keys().bind(&VoteBinding::try_sign(GROUP, me, &VoteKey::derive(&key), sign).unwrap())
+        };
+        assert_eq!([bind(161), bind(1024)], [Err(BindError::Reject(BindingReject::Signature(me))); 2]);
+        assert_eq!(bind(160), Ok(()));
+        // Consents are ordered, so a tighter bound would need a level.
+        let level = blockcutter::Level(2);
+        assert!(keyring.levels().members().consents(me, level, &padded(&level.consent(GROUP, me), 1024)));
     }
 
     #[test]

@@ -41,6 +41,10 @@ pub enum BindingReject {
 }
 
 impl VoteBinding {
+    /// The longest signature that the first release decodes. A [`PinnedKey`] of a kind that it knows must refuse longer
+    /// ones, or the releases would disagree on a binding.
+    pub const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
+
     /// Binds a vote key with this replica's pinned key.
     #[must_use]
     pub fn sign(group: GroupId, replica: ReplicaId, vote_key: &VoteKey, pinned: &impl MemberKey) -> Self {
@@ -63,9 +67,9 @@ impl VoteBinding {
         Ok(Self { group, replica, vote_key, signature: sign(&preimage(group, replica, vote_key))?.into() })
     }
 
-    /// Is it too long for the first release to decode? Only RSA signatures are.
+    /// Is it too long for the first release to decode? Of valid bindings, only those under RSA keys are.
     pub(crate) const fn is_long(&self) -> bool {
-        self.signature.len() > SHORT_SIGNATURE_BYTES_MAX
+        self.signature.len() > Self::SHORT_SIGNATURE_BYTES_MAX
     }
 
     /// Verifies that the pinned key of `replica` signed this for `group`.
@@ -118,9 +122,6 @@ fn preimage(group: GroupId, replica: ReplicaId, vote_key: VotePublicKey) -> Vec<
 
 /// That of the largest RSA key, of 8192 bits.
 const SIGNATURE_BYTES_MAX: usize = 1024;
-
-/// The bound of the first release.
-const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
