@@ -129,6 +129,7 @@ pub async fn start<A: Application>(
     make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
 ) -> anyhow::Result<ReplicaHandle<A::Control>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
+    // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));

@@ -145,6 +145,15 @@ impl SigningKey {
         }
     }
 
+    /// The secret that this key has as a file, if there is one. A token may keep another.
+    #[must_use]
+    pub fn secret_of_file(&self, label: &[u8]) -> Option<[u8; 32]> {
+        match &self.private {
+            Private::File(key) | Private::Token(_, Some(key)) => Some(key.secret(label)),
+            Private::Token(_, None) => None,
+        }
+    }
+
     /// Makes sure that [`Self::secret`] gives this secret from now on. A token blocks the thread.
     ///
     /// # Errors

@@ -7,6 +7,8 @@
 //! The file is a list of bindings. It needs no checksum: each is signed, and what does not verify is learnt from the
 //! others again.
 
+use std::fs::File;
+use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -62,9 +64,7 @@ impl VoteKeyStore {
         if self.is_kept() {
             return Ok(());
         }
-        let (mut bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
-        // The first release stops reading at a long one.
-        bindings.sort_by_key(VoteBinding::is_long);
+        let (bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
         bindings.iter().for_each(|binding| binding.encode(&mut writer));
         DirDisk::open(&self.folder)?.replace(FILE, NEW, &writer.finish())?;
         self.stored.store(bindings.len(), Ordering::Release);
@@ -72,15 +72,19 @@ impl VoteKeyStore {
     }
 }
 
-/// The vote keys that a replica has bound before, according to the folder of its group. A replica that binds another
-/// one counts as faulty for the rest of the group's life, so it should compare them first. Blocks the thread.
+/// The vote keys that the pinned key of a replica has bound, according to the folder of any group. A replica that binds
+/// another one counts as faulty for the rest of the group's life, so it should compare them first. Blocks the thread.
 ///
 /// # Errors
 /// The folder cannot be read.
-pub fn stored_vote_keys(group: &Path, keyring: &VoteKeys, replica: ReplicaId) -> Result<Vec<VotePublicKey>, DiskError> {
-    let folder = group.join(FOLDER);
-    let stored = if folder.exists() { read(&folder)? } else { Vec::new() };
-    let own = stored.into_iter().filter(|binding| binding.replica == replica && keyring.verifies(binding));
+pub fn stored_vote_keys(group: &Path, keyring: &VoteKeys, replica: ReplicaId) -> io::Result<Vec<VotePublicKey>> {
+    // Without the folder's lock, which a running group needs for writing. The file is replaced atomically.
+    let mut bytes = Vec::new();
+    match File::open(group.join(FOLDER).join(FILE)) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
+        file => file?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?,
+    };
+    let own = decode(bytes).into_iter().filter(|binding| keyring.has_signed(replica, binding));
     Ok(own.map(|binding| binding.vote_key).collect())
 }
 
@@ -92,8 +96,12 @@ fn read(folder: &Path) -> Result<Vec<VoteBinding>, DiskError> {
     let file = disk.open(FILE)?;
     let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
     file.read_at(0, &mut bytes)?;
+    Ok(decode(bytes))
+}
+
+fn decode(bytes: Vec<u8>) -> Vec<VoteBinding> {
     let mut reader = Reader::new(bytes.into());
-    Ok(std::iter::from_fn(|| VoteBinding::decode(&mut reader).ok()).collect())
+    std::iter::from_fn(|| VoteBinding::decode(&mut reader).ok()).collect()
 }
 
 const FOLDER: &str = "vote-keys";

@@ -101,10 +101,10 @@ impl VoteKeys {
         verdict
     }
 
-    /// Has the pinned key of its replica signed this binding?
-    pub(crate) fn verifies(&self, binding: &VoteBinding) -> bool {
-        let pinned = self.pins.get(binding.replica.index());
-        pinned.is_some_and(|pinned| binding.verify(self.group, binding.replica, pinned).is_ok())
+    /// Has the pinned key of this replica signed the binding, for any place in any group?
+    pub(crate) fn has_signed(&self, replica: ReplicaId, binding: &VoteBinding) -> bool {
+        let pinned = self.pins.get(replica.index());
+        pinned.is_some_and(|pinned| binding.verify(binding.group, binding.replica, pinned).is_ok())
     }
 
     /// The binding of this replica, if it is known.

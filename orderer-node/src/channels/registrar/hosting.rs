@@ -317,7 +317,7 @@ impl Hosting {
         }
         stored_settings::keep(&setup.dir, &ordering)?;
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        let own = OwnMember { me, pinned, levels: (self.level, self.inherited(id)), dir: self.folders(id).0 };
+        let own = OwnMember { me, pinned, levels: (self.level, self.inherited(id)), folders: self.folders(id) };
         let (vote_key, binding) = own.enter(&keyring).await?;
         keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
