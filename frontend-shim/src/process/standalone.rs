@@ -20,11 +20,13 @@ use crate::api::service::{Service, ServiceLimits};
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
 use crate::channels::{Channels, ChannelsError};
 use crate::identity::client_chains;
+use crate::identity::signing::SigningKey;
+use crate::identity::token::TokenKey;
 use crate::links::frontend::FrontendHandle;
 use crate::links::router::Router;
 use crate::process::config::{ChannelSettings, ListenerSettings, Settings};
 use crate::process::group_frontends::{GroupFrontends, ServeError};
-use crate::process::status::{self, Counters, StatusReport};
+use crate::process::status::{self, Counters, StatusReport, TokenReport};
 use crate::release::{Stamp, is_unknown_format};
 
 /// Why the process cannot start.
@@ -68,6 +70,8 @@ pub enum StandaloneError {
 /// A running standalone frontend.
 pub struct Standalone {
     frontends: GroupFrontends,
+    /// Signs the results of config updates.
+    key: Option<Arc<SigningKey>>,
     addresses: Vec<SocketAddr>,
     sockets: Vec<PathBuf>,
     tasks: TaskTracker,
@@ -112,6 +116,7 @@ impl Standalone {
         let limits = ServiceLimits::for_connections(settings.connections_max);
         let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
             .authenticating(settings.authentication);
+        let key = settings.msp.as_ref().map(|msp| Arc::clone(msp.identity().key()));
         match settings.msp {
             Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
             None => {
@@ -120,6 +125,7 @@ impl Standalone {
         }
         let mut running = Self {
             frontends,
+            key,
             addresses: Vec::new(),
             sockets: settings.status_socket.into_iter().collect(),
             tasks: TaskTracker::new(),
@@ -152,6 +158,9 @@ impl Standalone {
         self.frontends.stop().await;
         self.tasks.close();
         self.tasks.wait().await;
+        if let Some(key) = self.key {
+            drop(tokio::task::spawn_blocking(move || key.token().map(TokenKey::close)).await);
+        }
         for socket in &self.sockets {
             // A socket that is gone already is as good.
             let _ = std::fs::remove_file(socket);
@@ -181,8 +190,14 @@ impl Standalone {
     }
 
     fn serve_status(&self, listener: UnixListener, channels: Channels, counters: Arc<Counters>) {
-        let frontends = self.frontends.clone();
-        let report = move || report(&channels, &counters, &frontends.list());
+        let (frontends, key) = (self.frontends.clone(), self.key.clone());
+        let report = move || {
+            let mut report = report(&channels, &counters, &frontends.list());
+            if let Some(token) = key.as_deref().and_then(SigningKey::token) {
+                TokenReport::add_to(&mut report, token);
+            }
+            report
+        };
         let stop = self.stop.clone();
         self.tasks.spawn(async move {
             tokio::select! {

@@ -2,6 +2,7 @@
 
 mod client;
 mod server;
+mod token;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::client::{FetchError, fetch, order};
 pub use self::server::{MakeReport, serve, serve_with};
+pub use self::token::TokenReport;
 use crate::channels::Channels;
 pub use crate::channels::traffic::{Counters, CountersReport};
 

@@ -110,6 +110,7 @@ impl TokenKey {
         while self.0.calls.load(Ordering::SeqCst) > 0 && since.elapsed() < CLOSE_TIME_MAX {
             thread::sleep(Duration::from_millis(1));
         }
+        tracing::info!(token = self.0.label, "the PKCS#11 token is closed");
     }
 
     pub(in crate::identity) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {

@@ -1,27 +1,34 @@
-//! Orderers whose signing key is in a PKCS#11 token.
+//! Processes whose signing key is in a PKCS#11 token.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
+use frontend_shim::process::status::{self, TokenReport};
 use integration::binary;
-use integration::site::wait_until;
+use integration::client::broadcast;
+use integration::material::ORDERER_MSP_ID;
+use integration::process::{Process, read_log};
+use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
+use orderer_node::client::Endpoint;
 
 use super::reissue::Kind::{Ed25519, P256, P384, Rsa};
 use super::reissue::Maker;
 use super::softhsm::{LABEL, PIN, SoftHsm, Usage};
 use crate::admin::get;
 use crate::fabric::takeover::one_chain;
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::Orderers;
 
 const TOKENS: &str = "signing keys in a PKCS#11 token";
+const GROUPS: &str = "groups";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure_of_the_token() {
     let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     Maker::Library.reissue(&orderers.keys, &[(P256, P256), (P384, Rsa), (Ed25519, P384), (P256, Rsa)]);
-    orderers.genesis = orderers.genesis_of(CHANNEL);
+    orderers.genesis = orderers.another_genesis();
     let tokens = [softhsm.import(&orderers, 2, Usage::Derive), softhsm.import(&orderers, 4, Usage::Sign)];
     for token in &tokens {
         token.configure(&mut orderers);
@@ -41,9 +48,12 @@ async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure
     let away = tokens[1].folder.with_extension("away");
     fs::rename(&tokens[1].folder, &away).unwrap();
     // More blocks than may wait for their signature.
-    sent.extend(orderers.order(1, 800).await);
-    one_chain(&orderers, &[1], &sent).await;
-    let is_named = async || Ok(get(orderers.operations(4), "/readyz").await.text().contains("token orderer"));
+    sent.extend(orderers.order(1, 1050).await);
+    assert!(one_chain(&orderers, &[1], &sent).await > 170);
+    let is_named = async || {
+        let parts = get(orderers.operations(4), "/readyz").await.json()["components"].take();
+        Ok(parts.as_array().unwrap().iter().any(|part| part["component"] == "token orderer" && part["ready"] == false))
+    };
     orderers.wait_until_not_ready(4).await;
     wait_until("readiness names the token", is_named).await.unwrap();
     assert!(orderers.said(4).contains("the PKCS#11 token does not sign"));
@@ -69,14 +79,25 @@ async fn a_node_never_binds_a_second_vote_key() {
     let token = softhsm.import(&orderers, 1, Usage::Sign);
     join_alone(&mut orderers, 1).await;
     token.configure(&mut orderers);
-    restart_and_order(&mut orderers, 1).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+
+    // First on a disk as the first release leaves it, and without the file.
+    let group = fs::read_dir(orderers.data(1).join(GROUPS)).unwrap().next().unwrap().unwrap().path();
+    fs::remove_dir_all(group.join("vote-keys")).unwrap();
+    let (keystore, away) = (orderers.keys.orderer(1).join("msp/keystore"), orderers.file("keystore"));
+    fs::rename(&keystore, &away).unwrap();
+    orderers.launch(1, Command::new(binary::orderer().unwrap()));
+    assert_eq!(orderers.wait_for_end(1).await.code(), Some(1));
+    assert!(orderers.said(1).contains("no record of its vote key"), "{}", orderers.said(1));
+    fs::rename(away, keystore).unwrap();
+    orderers.start_again(1).await;
     token.delete_keystore();
     restart_and_order(&mut orderers, 1).await;
     orderers.stop(1, Signal::SIGTERM).await;
     token.delete_secret();
     orderers.launch(1, Command::new(binary::orderer().unwrap()));
     assert_eq!(orderers.wait_for_end(1).await.code(), Some(1));
-    assert!(orderers.said(1).contains("restore the token's data object"), "{}", orderers.said(1));
+    assert!(orderers.said(1).contains("this node has voted in group"), "{}", orderers.said(1));
     assert!(token.secrets().is_empty(), "a new secret would stand in the way of the old one");
 
     // A key that derives needs no data object.
@@ -105,6 +126,48 @@ async fn a_token_that_cannot_sign_ends_the_start_with_the_cause() {
         assert_eq!(orderers.wait_for_end(1).await.code(), Some(1));
         assert!(orderers.said(1).contains(cause), "{}", orderers.said(1));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_frontend_signs_config_updates_with_a_token() {
+    let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let token = softhsm.import(&orderers, 2, Usage::Sign);
+    token.delete_keystore();
+    join_alone(&mut orderers, 1).await;
+
+    let [config, log, clients, socket] =
+        ["frontend.toml", "frontend.log", "clients.sock", "status.sock"].map(|name| PathBuf::from(orderers.file(name)));
+    let mut command = Command::new(binary::frontend_shim().unwrap());
+    let (pkcs11, keys) = (token.configure_frontend(&mut command), orderers.keys.orderer(2).display().to_string());
+    let text = format!(
+        "data_dir = 'frontend'\nstatus_socket = 'status.sock'\n\
+         [identity]\ncertificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'\n\
+         [msp]\ndir = '{keys}/msp'\nid = '{ORDERER_MSP_ID}'\n{pkcs11}\
+         [[listen]]\nunix = 'clients.sock'\n[[channel]]\ngenesis = 'frontend.block'\n"
+    );
+    fs::write(&config, text).unwrap();
+    fs::write(orderers.file("frontend.block"), &orderers.genesis).unwrap();
+    let mut frontend = Process::start("frontend-shim", command.arg("--config").arg(config), &log).unwrap();
+    let is_open = async || {
+        frontend.ensure_running()?;
+        Ok(status::fetch(&socket).await.is_ok_and(|report| report.channels[0].state == "open"))
+    };
+    wait_until("the frontend is there", is_open).await.unwrap();
+    orderers.frontend = Some(Endpoint::unix(&clients));
+    let failure = async || TokenReport::find_in(&status::fetch(&socket).await.unwrap()).unwrap().failure;
+
+    // The node orders the result only if its signature verifies.
+    let changed = orderers.change(1, &["batch-size", "--max-messages", "3"]).await;
+    assert_eq!(failure().await, None);
+
+    fs::rename(&token.folder, token.folder.with_extension("away")).unwrap();
+    let update = orderers.update(&changed, &["batch-size", "--max-messages", "4"]);
+    let refusal = format!("{:#}", broadcast(&orderers.endpoint(1), [update]).await.unwrap_err());
+    assert!(refusal.contains("ServiceUnavailable"), "{refusal}");
+    assert!(failure().await.is_some());
+    assert!(frontend.stop(Signal::SIGTERM, PATIENCE).unwrap().success());
+    assert!(read_log(&log).contains("the PKCS#11 token is closed"), "{}", read_log(&log));
 }
 
 /// Starts a node as the only consenter of a channel.

@@ -82,6 +82,12 @@ impl Token {
         }
     }
 
+    /// Has a standalone frontend use this token. Returns the section for its configuration file.
+    pub fn configure_frontend(&self, command: &mut Command) -> String {
+        command.env(SETTINGS, self.settings());
+        format!("[msp.pkcs11]\nlibrary = {:?}\nlabel = {LABEL:?}\npin = {PIN:?}\n", self.library)
+    }
+
     /// Leaves the token as the only place of the key.
     pub fn delete_keystore(&self) {
         fs::remove_dir_all(self.pair.key.parent().unwrap()).unwrap();

@@ -1,0 +1,32 @@
+//! The state of the PKCS#11 token that holds the signing key.
+
+use serde::{Deserialize, Serialize};
+
+use super::StatusReport;
+use crate::identity::token::TokenKey;
+
+/// The section `token`. A process whose key is in a file has none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenReport {
+    /// The label of the token.
+    pub label: String,
+    /// Why it does not sign.
+    pub failure: Option<String>,
+}
+
+impl TokenReport {
+    /// Adds the section of this token to a report.
+    pub fn add_to(report: &mut StatusReport, token: &TokenKey) {
+        let failure = token.failure().map(|error| error.cause.to_string());
+        let section = serde_json::to_value(Self { label: token.label().to_owned(), failure });
+        report.sections.insert(SECTION.to_owned(), section.unwrap_or_default());
+    }
+
+    /// The section, if the report has it.
+    #[must_use]
+    pub fn find_in(report: &StatusReport) -> Option<Self> {
+        Self::deserialize(report.sections.get(SECTION)?).ok()
+    }
+}
+
+const SECTION: &str = "token";
