@@ -28,10 +28,19 @@ pub const BATCHES_APART: Duration = Duration::from_millis(6);
 /// batchs grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
-/// How long a client waits for an acknowledgement before it is told that none came. A gateway waits 10 s for
-/// an orderer unless it is configured otherwise (docs/fabric-contract.md#gateway); validation and the way back take
-/// some of that.
+/// How long after the arrival of a small envelope its client is told that no acknowledgement came. A gateway waits 10 s
+/// for an orderer unless it is configured otherwise (docs/fabric-contract.md#gateway).
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// The same for the largest envelopes.
+pub const SUBMIT_TIMEOUT_MAX: Duration = Duration::from_secs(25);
+
+/// The same for an envelope of this size. Each MiB adds a second, in which 25 Mbit/s carry it to three nodes.
+#[must_use]
+pub fn submit_timeout(bytes: usize) -> Duration {
+    let allowance = Duration::from_millis((bytes as u64).saturating_mul(1000) >> 20);
+    (SUBMIT_TIMEOUT + allowance).min(SUBMIT_TIMEOUT_MAX)
+}
 
 /// The first and the longest pause before an overloaded node is sent a request again.
 pub const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
@@ -107,3 +116,14 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const _: () = assert!(RESEND_AFTER.as_secs() < SUBMIT_TIMEOUT.as_secs());
 const _: () = assert!(PING_INTERVAL.as_secs() * 2 < SILENCE_MAX.as_secs());
 const _: () = assert!(WINDOW_BLOCKS_MIN <= WINDOW_BLOCKS_MAX);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_envelope_has_more_time_up_to_a_bound() {
+        let seconds = [100, 1 << 20, 10 << 20, 18 << 20, usize::MAX].map(|bytes| submit_timeout(bytes).as_secs());
+        assert_eq!(seconds, [7, 8, 17, 25, 25]);
+    }
+}

@@ -12,6 +12,8 @@ mod levels;
 mod own;
 #[cfg(test)]
 pub(crate) mod test_authority;
+#[cfg(test)]
+pub(crate) mod test_token;
 
 pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};

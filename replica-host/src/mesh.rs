@@ -202,11 +202,13 @@ impl MeshHandle {
     /// What happened on the links, by peer.
     #[must_use]
     pub fn counters(&self) -> Vec<PeerCounters> {
-        self.shared
-            .peers
-            .values()
-            .map(|peer| peer.meter.counters(peer.replica, peer.addresses(), &peer.outbox))
-            .collect()
+        self.shared.counters()
+    }
+
+    /// Gives [`Self::counters`] at each call, without keeping the mesh alive.
+    pub fn weak_counters(&self) -> impl Fn() -> Vec<PeerCounters> + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move || shared.upgrade().map(|shared| shared.counters()).unwrap_or_default()
     }
 
     /// Ends the mesh, whatever other handles there are.
@@ -270,6 +272,12 @@ struct Shared {
     is_wanted: AtomicBool,
     /// Is it of no concern that peers are gone?
     is_resting: AtomicBool,
+}
+
+impl Shared {
+    fn counters(&self) -> Vec<PeerCounters> {
+        self.peers.values().map(|peer| peer.meter.counters(peer.replica, peer.addresses(), &peer.outbox)).collect()
+    }
 }
 
 /// What the two links with one peer share.

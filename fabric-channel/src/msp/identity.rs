@@ -110,6 +110,13 @@ impl Identity {
         &self.0.units
     }
 
+    /// Has it the role of an orderer, or no role at all, as in an MSP without NodeOUs?
+    #[must_use]
+    pub fn may_be_orderer(&self) -> bool {
+        let roles = self.roles();
+        roles.orderer || !(roles.client || roles.peer || roles.admin)
+    }
+
     pub(crate) fn roles(&self) -> Roles {
         self.0.roles
     }

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
+use frontend_client::limits::submit_timeout;
 use futures::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
 
 /// Submits admitted envelopes to the cluster.
 pub trait Submit: Send + Sync {
@@ -14,6 +16,17 @@ pub trait Submit: Send + Sync {
     /// when that failed. Must not block; what happens to the order may not depend on the future being polled to its
     /// end.
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>>;
+
+    /// Like [`Self::submit`], for a client that is to be answered by `deadline`.
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let submitted = self.submit(channel, order);
+        Box::pin(async move { timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut)) })
+    }
 
     /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks
     /// this: at ordering, the nodes could come to different answers.
@@ -49,6 +62,11 @@ impl Order {
         match self {
             Self::Envelope { envelope, .. } | Self::Config { envelope, .. } => envelope,
         }
+    }
+
+    /// The deadline of its submission, if that begins now.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + submit_timeout(self.envelope().len())
     }
 
     /// The config sequence under which it was validated.

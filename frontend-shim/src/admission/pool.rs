@@ -33,6 +33,11 @@ impl ValidationPool {
         Self::start_with("admission-long", processors().div_ceil(2), VALIDATION_LONG_BYTES_MAX)
     }
 
+    /// Starts the threads for config updates, which may wait for a token's signature.
+    pub(crate) fn start_for_updates() -> Self {
+        Self::start_with("admission-update", processors().div_ceil(2), VALIDATION_BYTES_MAX)
+    }
+
     fn start_with(name: &'static str, count: usize, bytes_max: usize) -> Self {
         let threads = WorkThreads::start(name, count)
             .inspect_err(|error| tracing::error!("no threads to judge envelopes, which will be slow: {error}"))

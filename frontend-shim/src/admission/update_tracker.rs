@@ -56,6 +56,8 @@ enum Fate {
     NotKnownYet,
     /// Another update came first, and this one is still valid.
     Overtaken(Box<WrappedUpdate>),
+    /// Another update came first, and this process cannot wrap this one now, for example because its token fails.
+    Postponed(Refusal),
     /// Another update came first and made this one invalid.
     Refused(Refusal),
 }
@@ -125,6 +127,13 @@ impl Tracked {
             self = match self.look_again().await {
                 Some((_, Fate::InForce)) | None => return,
                 Some((tracked, Fate::Refused(refusal))) => return tracked.give_up(&refusal.info),
+                Some((tracked, Fate::Postponed(refusal))) => {
+                    tokio::time::sleep(UPDATE_RETRY_AFTER).await;
+                    if Instant::now() >= tracked.until {
+                        return tracked.give_up(&refusal.info);
+                    }
+                    tracked
+                }
                 Some((tracked, Fate::NotKnownYet)) => {
                     tokio::time::sleep(LEDGER_CHECKED_AFTER).await;
                     if Instant::now() >= tracked.until {
@@ -192,6 +201,7 @@ fn fate(channel: &Channel, update: &WrappedUpdate, signer: &Signer, timing: &Tim
     }
     match wrap_update_at(channel.level(), &config, &update.update, &**signer, timing.moment()) {
         Ok(again) => Fate::Overtaken(Box::new(again)),
+        Err(refusal) if refusal.status == Status::ServiceUnavailable => Fate::Postponed(refusal),
         Err(refusal) => Fate::Refused(refusal),
     }
 }

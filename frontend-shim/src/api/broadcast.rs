@@ -8,37 +8,39 @@
 //! read its answers. An envelope that waits for room is validated as soon as it gets it, even if the client reads no
 //! answers, so no client can hold room that others need.
 //!
+//! Each envelope has one deadline, from its arrival, for all of these steps.
+//!
 //! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes
 //! that were submitted before an earlier one's failure became known may still be ordered. So the fate of an unanswered
 //! envelope is unknown, as after a broken connection.
+
+mod validator;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
 
 use bytes::Bytes;
-use fabric_channel::config_transaction::EnvelopeSigner;
-use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
-use frontend_client::limits::SUBMIT_TIMEOUT;
+use frontend_client::limits::submit_timeout;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream, StreamExt};
 use prost::Message;
 use replica_host::log::printable::bounded;
-use replica_host::stages::Stage;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::validator::{Validation, Validator};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
@@ -50,7 +52,8 @@ pub struct BroadcastHandler {
     channels: Channels,
     submit: Arc<dyn Submit>,
     counters: Arc<Counters>,
-    signer: Option<Signer>,
+    /// With the pool in which it signs.
+    signer: Option<(Signer, ValidationPool)>,
     ordinary: Lane,
     long: Lane,
     updates: UpdateTracker,
@@ -61,7 +64,7 @@ pub struct BroadcastHandler {
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
-    validating: BatchQueue<Bytes, Judged>,
+    validating: BatchQueue<Bytes, Validation>,
 }
 
 impl From<ValidationPool> for Lane {
@@ -82,7 +85,7 @@ impl BroadcastHandler {
     /// Takes configuration updates too, whose results this identity signs.
     #[must_use]
     pub fn signing_with(mut self, signer: Signer) -> Self {
-        self.signer = Some(signer);
+        self.signer = Some((signer, ValidationPool::start_for_updates()));
         self.with_own_queue()
     }
 
@@ -151,50 +154,56 @@ impl BroadcastHandler {
 
     /// Validates an envelope as soon as there is room, or refuses it while its client can still try another orderer.
     /// Until then it counts as under way.
-    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay) -> Entering {
+    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay, deadline: Instant) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let room = tokio::time::timeout(SUBMIT_TIMEOUT, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
+            let room = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
             drop(under_way);
             Some(match room {
-                Ok(room) => handler.validate(room?, bytes),
+                Ok(room) => handler.validate(room?, bytes, deadline),
                 Err(_) => handler.refuse_unread(SubmitError::Overloaded.into()),
             })
         }))
     }
 
     /// Validates an envelope, even if the future is dropped.
-    fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes) -> BoxFuture<'static, Validated> {
-        let (channels, signer, timing) = (self.channels.clone(), self.signer.clone(), self.timing.clone());
+    fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes, deadline: Instant) -> BoxFuture<'static, Validated> {
+        let validator =
+            Validator { channels: self.channels.clone(), timing: self.timing.clone(), signer: self.signer.clone() };
         let began = Instant::now();
-        let validating = self.lane(bytes.len()).validating.run(room, bytes, move |envelopes| {
-            let signer = signer.as_deref().map(|signer| signer as &dyn EnvelopeSigner);
-            Stage::Admission.within(|| judge_all(&channels, envelopes, Rules { signer, moment: timing.moment() }))
-        });
+        let validating = self.lane(bytes.len()).validating.run(room, bytes, move |batch| validator.validate(batch));
         let counters = self.counters.clone();
         Box::pin(async move {
-            let panicked = || Refusal::new(Status::InternalServerError, "the message could not be judged");
-            let validated = validating.await;
-            let Judged { channel, header_type, verdict } =
-                validated.unwrap_or_else(|| Judged { channel: None, header_type: None, verdict: Err(panicked()) });
+            let finishing = async {
+                match validating.await? {
+                    Validation::Done(result) => Some(result),
+                    Validation::Deferred(result) => result.await,
+                }
+            };
+            let refused = |refusal| Judged { channel: None, header_type: None, verdict: Err(refusal) };
+            let Judged { channel, header_type, verdict } = match timeout_at(deadline, finishing).await {
+                Ok(Some(result)) => result,
+                Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
+                Err(_) => refused(SubmitError::Overloaded.into()),
+            };
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
+            let verdict = verdict.map(|admitted| (admitted, deadline));
             Validated { verdict, handling: Handling { with, header_type, times } }
         })
     }
 
-    fn submit(&self, admitted: Admitted) -> BoxFuture<'static, Result<(), Refusal>> {
-        match (admitted.what, &self.signer) {
-            (Admissible::Update(update), Some(signer)) => {
-                self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone())
+    fn submit(&self, admitted: Admitted, deadline: Instant) -> BoxFuture<'static, Result<(), Refusal>> {
+        let order = match (admitted.what, &self.signer) {
+            (Admissible::Update(update), Some((signer, _))) => {
+                let taken = self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone());
+                let timed_out = |_| Err(SubmitError::TimedOut.into());
+                return Box::pin(async move { timeout_at(deadline, taken).await.unwrap_or_else(timed_out) });
             }
-            (Admissible::Update(update), None) => self.submit_order(admitted.channel.id(), update.order()),
-            (Admissible::Ordinary(order), _) => self.submit_order(admitted.channel.id(), order),
-        }
-    }
-
-    fn submit_order(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), Refusal>> {
-        let submitted = self.submit.submit(channel, order);
+            (Admissible::Update(update), None) => update.order(),
+            (Admissible::Ordinary(order), _) => order,
+        };
+        let submitted = self.submit.submit_until(admitted.channel.id(), order, deadline);
         Box::pin(async move { submitted.await.map_err(Refusal::from) })
     }
 }
@@ -207,7 +216,8 @@ struct Handling {
 }
 
 struct Validated {
-    verdict: Result<Admitted, Refusal>,
+    /// With the deadline of its answer.
+    verdict: Result<(Admitted, Instant), Refusal>,
     handling: Handling,
 }
 
@@ -253,9 +263,10 @@ where
                 }
                 None => return,
             };
+            let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.validated.push_back(self.handler.validate(room, bytes)),
-                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way)),
+                Some(room) => self.validated.push_back(self.handler.validate(room, bytes, deadline)),
+                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way, deadline)),
             }
         }
     }
@@ -293,9 +304,9 @@ where
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
             match verdict {
-                Ok(admitted) => {
+                Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let (began, submitted) = (Instant::now(), self.handler.submit(admitted));
+                    let (began, submitted) = (Instant::now(), self.handler.submit(admitted, deadline));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());

@@ -122,3 +122,13 @@ pub struct Opened {
 
 /// Most channels a node may name: more than one ordering group serves.
 pub const CHANNELS_MAX: usize = 4096;
+
+/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, they do not wait for the
+/// requests that were sent before. A node of the first release answers it like any other Ping.
+pub const HEARTBEATS_WANTED: u64 = u64::MAX;
+
+/// A Pong of this number is a heartbeat.
+pub const HEARTBEAT: u64 = u64::MAX - 1;
+
+/// The interval between heartbeats.
+pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);

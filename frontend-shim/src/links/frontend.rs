@@ -23,6 +23,7 @@ use replica_host::session_number::session_of_now;
 use replica_host::stages::Stage;
 use replica_host::tls::identity::TlsIdentity;
 use tokio::io::DuplexStream;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -339,6 +340,15 @@ impl FrontendHandle {
 impl Submit for FrontendHandle {
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
         self.0.relay.submit(channel, order)
+    }
+
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        self.0.relay.submit_until(channel, order, deadline)
     }
 
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {

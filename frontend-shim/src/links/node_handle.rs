@@ -16,7 +16,7 @@ use replica_host::net::outbox::Outbox;
 use tokio::sync::Notify;
 
 use crate::links::counters::NodeRecord;
-use crate::links::frame::ToNode;
+use crate::links::frame::{HEARTBEATS_WANTED, ToNode};
 
 #[derive(Debug)]
 pub(crate) struct NodeHandle {
@@ -25,6 +25,9 @@ pub(crate) struct NodeHandle {
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
     is_heard: AtomicBool,
+    /// Has this session been asked for heartbeats, and has one come?
+    is_asked: AtomicBool,
+    has_heartbeat: AtomicBool,
 }
 
 /// The frame was not taken: there is no session, or too much waits already.
@@ -42,6 +45,8 @@ impl NodeHandle {
             outbox: ArcSwapOption::empty(),
             shown_up: Notify::new(),
             is_heard: AtomicBool::new(false),
+            is_asked: AtomicBool::new(false),
+            has_heartbeat: AtomicBool::new(false),
         }
     }
 
@@ -59,14 +64,26 @@ impl NodeHandle {
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
 
-    /// Notes that a frame of a session has come.
+    /// Notes that bytes of a session have come.
     pub(crate) fn on_heard(&self) {
         self.is_heard.store(true, Ordering::Relaxed);
     }
 
-    /// Has a frame come since the last call?
-    pub(crate) fn take_heard(&self) -> bool {
-        self.is_heard.swap(false, Ordering::Relaxed)
+    pub(crate) fn on_heartbeat(&self) {
+        self.has_heartbeat.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks for heartbeats, once in each session.
+    pub(crate) fn ask_for_heartbeats(&self) {
+        if !self.is_asked.swap(true, Ordering::Relaxed) && self.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).is_err()
+        {
+            self.is_asked.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Has a node that sends heartbeats been silent since the last call? The silence of any other may be due to load.
+    pub(crate) fn take_silence(&self) -> bool {
+        !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
     }
 
     /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
@@ -83,6 +100,7 @@ impl NodeHandle {
     pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));
+        self.is_asked.store(false, Ordering::Relaxed);
         self.record.connected.store(true, Ordering::Relaxed);
         self.record.sessions.fetch_add(1, Ordering::Relaxed);
         outbox
@@ -90,6 +108,7 @@ impl NodeHandle {
 
     pub(crate) fn close(&self) {
         self.outbox.store(None);
+        self.has_heartbeat.store(false, Ordering::Relaxed);
         self.record.connected.store(false, Ordering::Relaxed);
     }
 }

@@ -4,8 +4,10 @@
 //! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. A session begins with
 //! what the node lacks: its subscriptions from here, its requests from the relay.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 use std::time::Instant;
 
 use blockcutter::Level;
@@ -22,13 +24,13 @@ use replica_host::net::outbox::{Outbox, write_frames};
 use replica_host::stages::Stage;
 use replica_host::tls::ALPN_FRONTEND_2;
 use replica_host::tls::identity::TlsIdentity;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{interval_at, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
+use crate::links::frame::{HEARTBEAT, ToFrontend, ToNode, VERSION, Welcome};
 use crate::links::node_handle::NodeHandle;
 use crate::links::relay::LinkEvent;
 use crate::links::subscriptions::Subscriptions;
@@ -129,7 +131,7 @@ impl NodeLink {
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (reading, mut writing) = tokio::io::split(stream);
-        let mut reader = FrameReader::new(reading, WELCOME_BYTES_MAX);
+        let mut reader = FrameReader::new(Heard { reading, node: &self.node }, WELCOME_BYTES_MAX);
         let greeting = async {
             writing.write_all(&self.hello).await?;
             writing.flush().await?;
@@ -141,7 +143,6 @@ impl NodeLink {
             _ => return Err(LinkError::OutOfPlace("a message before Welcome")),
         };
         self.check(&welcome)?;
-        self.node.on_heard();
         reader.allow(FRAME_BYTES_MAX);
         let session = OpenSession::begin(self, writing).await;
         send(&session.outbox, notice.clone());
@@ -175,7 +176,6 @@ impl NodeLink {
             tokio::select! {
                 frame = reader.read_frame() => {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
-                    self.node.on_heard();
                     last_received = Instant::now();
                 }
                 _ = ping.tick() => {
@@ -203,6 +203,7 @@ impl NodeLink {
             ToFrontend::Answer(answer) => self.tell_relay(LinkEvent::Answer(self.node.replica, answer)).await,
             ToFrontend::Push(push) => self.subscriptions.on_push(&self.node, push),
             ToFrontend::Opened(opened) => self.subscriptions.on_opened(&self.node, opened),
+            ToFrontend::Pong(HEARTBEAT) => self.node.on_heartbeat(),
             ToFrontend::Pong(_) => {}
             ToFrontend::Refused(reason) => return Err(LinkError::Refused(reason)),
             ToFrontend::Welcome(_) => return Err(LinkError::OutOfPlace("a second Welcome")),
@@ -235,6 +236,26 @@ impl NodeLink {
                 tracing::warn!("no session with {}: {error}", self.node.record.name());
             }
         }
+    }
+}
+
+/// Notes every read as a sign of life, because a large frame may hold the heartbeats up for seconds.
+struct Heard<'a, R> {
+    reading: R,
+    node: &'a NodeHandle,
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for Heard<'_, R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        let read = Pin::new(&mut self.reading).poll_read(cx, buffer);
+        if read.is_ready() {
+            self.node.on_heard();
+        }
+        read
     }
 }
 

@@ -2,8 +2,11 @@
 //!
 //! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
 //! had no leader for the channel's election timeout (docs/fabric-contract.md#deliver). Here that is when the nodes that
-//! were heard within this time are no quorum. Quiet nodes are pinged, so load, idleness and changes of leader do not
-//! matter, and `f` nodes cannot cause an outage: the others are a quorum.
+//! were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
+//!
+//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes. Those
+//! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends
+//! none is missed later, when its connections time out.
 //!
 //! Peers of BFT channels compare several orderers themselves, and Fabric's orderers keep their streams open.
 
@@ -15,7 +18,6 @@ use mod_smart::{View, Voters};
 use tokio::time::MissedTickBehavior;
 
 use crate::channels::{Channel, Outage};
-use crate::links::frame::ToNode;
 use crate::links::node_handle::NodeHandle;
 use crate::links::subscriptions::Subscriptions;
 
@@ -27,7 +29,7 @@ pub(crate) struct QuorumWatch {
     pub(crate) view: View,
     pub(crate) nodes: Vec<Arc<NodeHandle>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// If set, other members count as silent: their votes do not reach our ledger.
+    /// Set in a node, whose ledger grows by the votes on these links. A frontend of its own has only its sessions.
     pub(crate) linked: Arc<OnceLock<Linked>>,
 }
 
@@ -37,19 +39,14 @@ impl QuorumWatch {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut silences = vec![Duration::ZERO; self.nodes.len()];
-        let mut shortest_before = Duration::MAX;
         loop {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| election_timeout(&channel.config())).collect();
-            let shortest = timeouts.iter().flatten().copied().min().unwrap_or(Duration::MAX);
-            if shortest < shortest_before {
-                // So far the nodes were pinged too rarely for this timeout.
+            if timeouts.iter().any(Option::is_some) {
+                self.listen(&mut silences);
+            } else {
                 silences.fill(Duration::ZERO);
-            }
-            shortest_before = shortest;
-            if shortest < Duration::MAX {
-                self.listen(&mut silences, shortest / PINGS_PER_TIMEOUT);
             }
             for (channel, timeout) in channels.iter().zip(timeouts) {
                 self.report(channel, &silences, timeout.unwrap_or(Duration::MAX));
@@ -57,23 +54,26 @@ impl QuorumWatch {
         }
     }
 
-    /// Advances each node's silence by a tick, and pings those that are quiet.
-    fn listen(&self, silences: &mut [Duration], ping_after: Duration) {
+    /// Advances by a tick the silence of each node that is out of reach.
+    fn listen(&self, silences: &mut [Duration]) {
         let linked = self.linked.get().map(|linked| linked());
         for (node, silence) in self.nodes.iter().zip(silences) {
-            let is_heard = node.take_heard() && linked.is_none_or(|linked| linked.contains(node.replica));
-            *silence = if is_heard { Duration::ZERO } else { silence.saturating_add(TICK) };
-            if *silence >= ping_after {
-                // Without a session there is nobody to ask.
-                let _ = node.send(ToNode::Ping(0).encode());
-            }
+            node.ask_for_heartbeats();
+            let is_connected = linked.map_or_else(|| node.is_connected(), |linked| linked.contains(node.replica));
+            let is_in_reach = !node.take_silence() && is_connected;
+            *silence = if is_in_reach { Duration::ZERO } else { silence.saturating_add(TICK) };
         }
+    }
+
+    /// A frontend of its own takes envelopes and gets certified blocks with `f + 1` nodes, whoever else orders them.
+    fn is_enough(&self, in_reach: Voters) -> bool {
+        if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.is_any_correct(in_reach) }
     }
 
     fn report(&self, channel: &Channel, silences: &[Duration], timeout: Duration) {
         let heard = || self.view.replicas().filter(|replica| silences[replica.index()] < timeout);
         let (count, n) = (heard().count(), self.view.n());
-        let is_lost = !self.view.is_quorum(heard().collect());
+        let is_lost = !self.is_enough(heard().collect());
         // Of two consenters neither goes on without the other, and Fabric's orderer keeps its readers.
         channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
         if !channel.set_outage(Outage::NoQuorum, is_lost) {
@@ -104,10 +104,8 @@ fn election_timeout(config: &ChannelConfig) -> Option<Duration> {
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// A node has three quarters of the timeout to answer its first ping.
-const PINGS_PER_TIMEOUT: u32 = 4;
-
 /// That of `configtxgen`: ten ticks of 500 ms.
 const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-const ELECTION_TIMEOUT_MIN: Duration = TICK.saturating_mul(PINGS_PER_TIMEOUT);
+/// Long enough for TCP to send a lost heartbeat again, several times.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_secs(2);

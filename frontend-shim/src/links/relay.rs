@@ -19,8 +19,7 @@ use blockcutter::RequestBatchBuilder;
 use fabric_proto::ChannelId;
 use frontend_client::in_flight::{Answered, InFlight, Origin, RequestCounters};
 use frontend_client::limits::{
-    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMIT_TIMEOUT,
-    SUBMITTED_BYTES_MAX,
+    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
 };
 use frontend_client::message::RequestAnswer;
 use frontend_client::session_pace::SessionPace;
@@ -85,6 +84,7 @@ struct Waiting {
     channel: ChannelId,
     order: Order,
     since: Instant,
+    deadline: Instant,
     waiter: Waiter,
 }
 
@@ -147,7 +147,7 @@ impl Relay {
         self.view.is_any_correct(connected.map(|node| node.replica).collect())
     }
 
-    fn take(&self, channel: &ChannelId, order: Order) -> Result<oneshot::Receiver<()>, SubmitError> {
+    fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<oneshot::Receiver<()>, SubmitError> {
         // Too few nodes to hold it: the client does better with another orderer than with waiting for this one.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
@@ -160,7 +160,7 @@ impl Relay {
         };
         let (done, held) = oneshot::channel();
         let waiter = Waiter { done, _room: room };
-        let waiting = Waiting { channel: channel.clone(), order, since: Instant::now(), waiter };
+        let waiting = Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter };
         self.waiting.send(waiting).map_err(|_| SubmitError::Closed)?;
         Ok(held)
     }
@@ -168,13 +168,23 @@ impl Relay {
 
 impl Submit for Relay {
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let held = match self.take(channel, order) {
+        let deadline = order.deadline();
+        self.submit_until(channel, order, deadline)
+    }
+
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: tokio::time::Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let held = match self.take(channel, order, deadline.into()) {
             Ok(held) => held,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
         let counters = self.counters.clone();
         Box::pin(async move {
-            let Ok(held) = tokio::time::timeout(SUBMIT_TIMEOUT, held).await else {
+            let Ok(held) = tokio::time::timeout_at(deadline, held).await else {
                 counters.timed_out.fetch_add(1, Ordering::Relaxed);
                 return Err(SubmitError::TimedOut);
             };
@@ -278,7 +288,7 @@ impl RelayTask {
 
     /// Drops unsent envelopes whose clients have timed out, which frees their room.
     fn forget_given_up(&mut self, now: Instant) {
-        while self.queue.front().is_some_and(|oldest| oldest.since + SUBMIT_TIMEOUT <= now) {
+        while self.queue.front().is_some_and(|oldest| oldest.deadline <= now) {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
         }
     }

@@ -12,6 +12,7 @@ use fabric_proto::ChannelId;
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, SUBMIT_TIMEOUT, SUBMITTED_BYTES_MAX};
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
 
 use crate::admission::order::{Order, Submit, SubmitError};
 
@@ -95,21 +96,24 @@ impl Shared {
         }
     }
 
-    async fn way_in_time(&self, channel: &ChannelId) -> Result<Arc<dyn Submit>, SubmitError> {
-        let arrival = tokio::time::timeout(SUBMIT_TIMEOUT, self.arrival(channel)).await;
+    async fn way_in_time(&self, channel: &ChannelId, deadline: Instant) -> Result<Arc<dyn Submit>, SubmitError> {
+        let arrival = timeout_at(deadline, self.arrival(channel)).await;
         arrival.ok().flatten().ok_or(SubmitError::NotOpen)
     }
 
-    async fn submit_after_arrival(&self, channel: &ChannelId, order: Order) -> Result<(), SubmitError> {
+    async fn submit_after_arrival(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: Instant,
+    ) -> Result<(), SubmitError> {
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let room = self.room.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let room = room.map_err(|_| SubmitError::Overloaded)?;
-        // The wait for the move counts against the client's patience, too.
-        let deadline = tokio::time::Instant::now() + SUBMIT_TIMEOUT;
-        let way = self.way_in_time(channel).await?;
-        let submitted = way.submit(channel, order);
+        let way = self.way_in_time(channel, deadline).await?;
+        let submitted = way.submit_until(channel, order, deadline);
         drop(room);
-        tokio::time::timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut))
+        submitted.await
     }
 }
 
@@ -121,19 +125,32 @@ impl std::fmt::Debug for Router {
 
 impl Submit for Router {
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let deadline = order.deadline();
+        self.submit_until(channel, order, deadline)
+    }
+
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.0.route(channel) {
-            Some(Route::Way(way)) => way.submit(channel, order),
+            Some(Route::Way(way)) => way.submit_until(channel, order, deadline),
             None => Box::pin(std::future::ready(Err(SubmitError::NotOpen))),
             Some(Route::Moving) => {
                 let (shared, channel) = (Arc::clone(&self.0), channel.clone());
-                Box::pin(async move { shared.submit_after_arrival(&channel, order).await })
+                Box::pin(async move { shared.submit_after_arrival(&channel, order, deadline).await })
             }
         }
     }
 
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
-        Box::pin(async move { shared.way_in_time(&channel).await?.check_move(&channel, next).await })
+        Box::pin(async move {
+            let way = shared.way_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;
+            way.check_move(&channel, next).await
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use block_store::consenter_history::{HistoryError, consenter_spans, span_of};
 use block_store::group::{GroupError, OrderingGroup};
-use frontend_client::limits::SUBMIT_TIMEOUT;
+use frontend_client::limits::SUBMIT_TIMEOUT_MAX;
 use frontend_client::message::Bodies;
 use mod_smart::{GroupId, Limits};
 use replica_host::net::directory::Directory;
@@ -176,7 +176,7 @@ impl Shared {
         self.running().remove(&group);
         self.tasks.spawn(async move {
             tokio::select! {
-                () = tokio::time::sleep(SUBMIT_TIMEOUT * 2) => {}
+                () = tokio::time::sleep(SUBMIT_TIMEOUT_MAX * 2) => {}
                 () = stop.cancelled() => {}
             }
             frontend.stop().await;

@@ -8,6 +8,7 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fabric_channel::config_tree::Group;
 use fabric_channel::{ChannelConfig, ConfigContent};
 use fabric_proto::common::{Block, Envelope, Payload, Status};
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter, Options};
@@ -93,6 +94,13 @@ impl Orderers {
         assert!(get(self.operations(id), "/status.json").await.text().contains(reason));
     }
 
+    /// Waits until the status report of a node has this warning, and the node is ready all the same.
+    async fn wait_for_warning(&self, id: u16, warning: &str) {
+        let is_there = async || Ok(get(self.operations(id), "/status.json").await.text().contains(warning));
+        wait_until(warning, is_there).await.unwrap();
+        self.wait_until_ready(id).await;
+    }
+
     async fn assert_sends_away(&self, id: u16, why: &str) {
         let (status, info) = self.answer(id).await;
         assert!(
@@ -126,6 +134,11 @@ impl Orderers {
 
     /// Of a channel of type etcdraft with [`ELECTION_TIMEOUT`], whose blocks any orderer may sign.
     pub fn raft_genesis(&self, consenters: &[u16]) -> Bytes {
+        self.raft_genesis_with(consenters, |_| {})
+    }
+
+    /// The same after a change of the channel's group.
+    fn raft_genesis_with(&self, consenters: &[u16], change: impl FnOnce(&mut Group)) -> Bytes {
         let mut block = Block::decode(self.bft_genesis(consenters)).unwrap();
         let config = ChannelConfig::from_block(&block).unwrap();
         let consenters = config.consenters().iter().map(|consenter| Consenter {
@@ -150,6 +163,7 @@ impl Orderers {
         orderer.values.remove("Orderers");
         orderer.values.get_mut("ConsensusType").unwrap().value = consensus.encode_to_vec().into();
         orderer.policies.insert("BlockValidation".to_owned(), orderer.policies["Writers"].clone());
+        change(tree.root.as_mut().unwrap());
 
         let data = block.data.as_mut().unwrap();
         let mut envelope = Envelope::decode(data.data[0].clone()).unwrap();

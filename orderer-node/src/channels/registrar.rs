@@ -203,7 +203,16 @@ impl Registrar {
     /// Why this node cannot do its work for a channel, if it cannot. May read files.
     #[must_use]
     pub fn failure(&self, id: &ChannelId) -> Option<String> {
-        self.0.failure(id)
+        let reasons = self.0.findings(id).failures;
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    }
+
+    /// What is wrong with this node on its channels, although it does its work. May read files.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let of_channel = |id: ChannelId| {
+            self.0.findings(&id).warnings.into_iter().map(move |warning| format!("channel {id}: {warning}"))
+        };
+        self.list().into_iter().flat_map(of_channel).collect()
     }
 
     /// Joins the channel of this config block.
@@ -302,10 +311,19 @@ impl Inner {
         match prepared {
             Prepared::Consenter(mut ready) => {
                 ready.served = served;
+                let is_join = !self.entries().contains_key(ready.span.config.channel_id());
                 let former = ready.former.clone();
                 let (joining, channel) = self.enter_consenter(*ready, arrival)?;
                 let id = joining.config.channel_id().clone();
-                self.hosting.attach(joining).await?;
+                match self.hosting.attach(joining).await {
+                    Err(error) if !is_join && succession::is_transient(&error) => {
+                        tracing::warn!(channel = %id, error = format!("{error:#}"),
+                            "the channel's ordering group starts when the token signs again");
+                        self.go_on_later(id, channel, arrival);
+                        return Ok(());
+                    }
+                    attached => attached?,
+                }
                 if arrival == Arrival::Here {
                     self.rejoin_all_former(&id, &former, &channel).await;
                 }

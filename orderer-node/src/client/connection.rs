@@ -44,7 +44,7 @@ pub struct Connection {
 /// Why a call got no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// TLS files that cannot be used.
+    /// TLS files or a signing key that cannot be used.
     #[error("{0}")]
     Material(String),
     /// The connection could not be established.

@@ -25,11 +25,12 @@ impl DeliverClient {
     /// Opens a stream and requests a range, signed by `factory`.
     ///
     /// # Errors
-    /// The stream cannot be opened.
+    /// The stream cannot be opened, or the token with the key fails.
     pub async fn open(connection: &Connection, factory: &EnvelopeFactory, seek: Seek) -> Result<Self, ClientError> {
         let (requests, receiver) = mpsc::channel(1);
         let closed = |why: &str| connection.closed(why);
-        requests.try_send(factory.seek(&seek)).map_err(|_| closed("the stream is closed"))?;
+        let request = factory.try_seek(&seek).await.map_err(ClientError::Material)?;
+        requests.try_send(request).map_err(|_| closed("the stream is closed"))?;
         let responses = connection.client().deliver(ReceiverStream::new(receiver)).await;
         let responses = responses.map_err(|status| closed(status.message()))?;
         Ok(Self { connection: connection.clone(), factory: factory.clone(), requests, responses })
@@ -38,9 +39,10 @@ impl DeliverClient {
     /// Requests another range on the same stream, after [`Self::next`] has returned `None` for the previous one.
     ///
     /// # Errors
-    /// The stream is closed.
+    /// The stream is closed, or the token with the key fails.
     pub async fn seek(&mut self, seek: Seek) -> Result<(), ClientError> {
-        let sent = self.requests.send(self.factory.seek(&seek)).await;
+        let request = self.factory.try_seek(&seek).await.map_err(ClientError::Material)?;
+        let sent = self.requests.send(request).await;
         sent.map_err(|_| self.connection.closed("the server ended it"))
     }
 

@@ -4,6 +4,7 @@
 //! (docs/fabric-contract.md#field-numbers, docs/fabric-contract.md#signing).
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -97,6 +98,23 @@ impl EnvelopeFactory {
     /// The system has no randomness.
     #[must_use]
     pub fn envelope(&self, kind: HeaderType, data: &[u8]) -> Bytes {
+        let payload = self.payload(kind, data);
+        canonical::encode(&payload, &self.identity.sign(&payload))
+    }
+
+    /// Like [`Self::seek`], for a key that may be in a token: that is called off the runtime's threads, and may fail.
+    pub(super) async fn try_seek(&self, seek: &Seek) -> Result<Bytes, String> {
+        if self.identity.key().token().is_none() {
+            return Ok(self.seek(seek));
+        }
+        let payload = self.payload(HeaderType::DeliverSeekInfo, &seek.message(self.error_response).encode_to_vec());
+        let key = Arc::clone(self.identity.key());
+        let signing = move || key.try_sign(&payload).map(|signature| canonical::encode(&payload, &signature));
+        let signed = tokio::task::spawn_blocking(signing).await.map_err(|error| error.to_string())?;
+        signed.map_err(|error| format!("the request cannot be signed: {error}"))
+    }
+
+    fn payload(&self, kind: HeaderType, data: &[u8]) -> Vec<u8> {
         let mut nonce = [0; NONCE_BYTES];
         aws_lc_rs::rand::fill(&mut nonce).expect("a system without randomness cannot sign either");
         let creator = self.identity.serialised().clone();
@@ -116,8 +134,7 @@ impl EnvelopeFactory {
             }),
             data: Bytes::copy_from_slice(data),
         };
-        let payload = payload.encode_to_vec();
-        canonical::encode(&payload, &self.identity.sign(&payload))
+        payload.encode_to_vec()
     }
 }
 

@@ -15,7 +15,7 @@ use frontend_shim::links::frontend::{
     Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
 };
 use mod_smart::{Limits, ReplicaId, Voters};
-use replica_host::mesh::MeshHandle;
+use replica_host::mesh::{MeshHandle, PeerCounters};
 use replica_host::net::directory::Directory;
 use replica_host::stages::Stage;
 use replica_host::tls::identity::TlsIdentity;
@@ -61,8 +61,9 @@ pub fn start(
         bodies: Bodies::SharedLedger,
         session_window: Limits::default().session_window,
     })?;
-    let links = mesh.clone();
-    frontend.follow_links(move || linked(me, &links));
+    // The mesh ends with its last handle, and until then its tasks hold the frontend.
+    let counters = mesh.weak_counters();
+    frontend.follow_links(move || linked_among(me, counters()));
     for replica in replicas {
         if let Some(signs) = mesh.signs_of_life(replica) {
             tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
@@ -115,7 +116,11 @@ impl EmbeddedFrontend {
 
 /// This member and those that are linked with it in both directions.
 pub(crate) fn linked(me: ReplicaId, mesh: &MeshHandle) -> Voters {
-    let peers = mesh.counters().into_iter().filter(|peer| peer.is_linked());
+    linked_among(me, mesh.counters())
+}
+
+fn linked_among(me: ReplicaId, peers: Vec<PeerCounters>) -> Voters {
+    let peers = peers.into_iter().filter(|peer| peer.is_linked());
     peers.map(|peer| ReplicaId(peer.replica)).chain([me]).collect()
 }
 
@@ -128,3 +133,47 @@ async fn pass_on(mut signs: watch::Receiver<u64>, replica: ReplicaId, frontend: 
 
 /// Bytes that may be under way between the frontend and our own replica in either direction.
 const IN_PROCESS_BYTES: usize = 1 << 20;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::time::Duration;
+
+    use replica_host::mesh::{Mesh, MeshLimits, MeshSetup};
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+    use crate::keys::test_token::in_file;
+    use crate::keys::{NodeKeyring, VoteBinding, VoteKey};
+
+    #[tokio::test]
+    async fn the_frontend_does_not_keep_its_mesh_alive() {
+        let (world, identity, me) = (World::new(), in_file(), ReplicaId(0));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let addresses = world.config.consenters().iter().map(|consenter| (consenter.address(), address.clone()));
+        let directory = Arc::new(Directory::following(&*world.group, addresses.collect(), Vec::new));
+        let (group, pins) = (world.group.id(), vec![identity.certificate().public_key().clone(); 4]);
+        let keyring = Arc::new(NodeKeyring::new(group, pins, Vec::new()));
+        let binding =
+            VoteBinding::try_sign(group, me, &VoteKey::from_secret([1; 32]), |it| identity.key().try_sign(it));
+        let (mesh, _events) = Mesh::start(MeshSetup {
+            group,
+            terms: world.group.handshake_parameters(),
+            me,
+            identity: world.tls[0].clone(),
+            binding: binding.unwrap(),
+            peers: vec![ReplicaId(1)],
+            directory: Arc::clone(&directory),
+            keyring: Arc::clone(keyring.vote_keys()),
+            announcements: keyring,
+            limits: MeshLimits::default(),
+        })
+        .unwrap();
+        let host = world.host(0, &world.ledger());
+        let _frontend = start((me, (*world.group).clone()), (&world.tls[0], directory), host, &mesh).unwrap();
+        let end = mesh.until_closed(std::future::pending::<()>());
+        drop(mesh);
+        assert!(tokio::time::timeout(Duration::from_secs(5), end).await.is_ok());
+    }
+}

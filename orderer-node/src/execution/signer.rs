@@ -196,4 +196,4 @@ impl Signed {
 const NONCE_BYTES: usize = 24;
 
 /// Between attempts. They cost little, because a token that has failed is not called.
-const TOKEN_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const TOKEN_PAUSE: Duration = Duration::from_millis(200);

@@ -57,6 +57,10 @@ impl NodeStatus {
         if let Some(key) = self.registrar.hosting().identity().key().token() {
             token::TokenReport::add_to(&mut client_side, key);
         }
+        let warnings = self.registrar.warnings();
+        if !warnings.is_empty() {
+            section(&mut client_side.sections, "warnings", &warnings);
+        }
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
         let (working, resting) = (working.into_iter(), resting.into_iter());

@@ -7,7 +7,7 @@ use blockcutter::Objection;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::Bodies;
-use frontend_shim::links::frame::{ToFrontend, ToNode};
+use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
 use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::FrontendId;
 use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader};
@@ -16,6 +16,7 @@ use replica_host::stages::Stage;
 use replica_host::work_pool::ClientWork;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, mpsc, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::handshake::opened;
 use super::intake::{NotTaken, Sender};
@@ -48,6 +49,7 @@ impl Session {
     pub(super) async fn read<R: AsyncRead + Unpin>(mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
         self.announce_openings();
         let is_late = self.host.is_deserted();
+        let mut heartbeats = None;
         loop {
             // The permit for a large frame is held until the pool has room for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
@@ -66,6 +68,11 @@ impl Session {
                 // The pusher ends when its credit's sender is dropped.
                 ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
                 ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
+                // Our own frontend gets none, so that it never takes this node for silent.
+                ToNode::Ping(HEARTBEATS_WANTED) if !self.caller.is_ours() => {
+                    let start = || AbortOnDropHandle::new(tokio::spawn(send_heartbeats(self.answers.clone())));
+                    heartbeats.get_or_insert_with(start);
+                }
                 ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
             }
         }
@@ -179,6 +186,16 @@ impl Session {
                 }
             }
         });
+    }
+}
+
+/// Goes on while the session is not read. Answers that wait are a sign of life themselves.
+async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
+    loop {
+        if answers.capacity() == answers.max_capacity() {
+            drop(answers.try_send(ToFrontend::Pong(HEARTBEAT).encode()));
+        }
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 

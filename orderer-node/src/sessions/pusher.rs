@@ -20,6 +20,8 @@ use tokio::sync::{mpsc, watch};
 use super::SessionHost;
 use super::rights::{NoRight, Reader, Right};
 use crate::execution::joined::JoinedChannel;
+use crate::execution::signer::TOKEN_PAUSE;
+use crate::fault::Fault;
 
 /// Pushes the blocks of one channel to one frontend, from the ledger, as fast as the frontend takes them.
 pub(super) struct Pusher {
@@ -208,8 +210,15 @@ impl Pusher {
         if let Some(own) = stored.and_then(|slot| signer.find_own(style, slot.signatures)) {
             return Some(own);
         }
-        let (signer, der) = (signer.clone(), block.header.der());
-        self.host.sign.run(move || Stage::SignBlock.within(|| signer.sign(style, &value, &der))).await?.ok()
+        // A frontend does not subscribe again within a session, so a token that fails is waited for.
+        while !self.pushes.is_closed() {
+            let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
+            match self.host.sign.run(move || Stage::SignBlock.within(|| signer.sign(style, &value, &der))).await? {
+                Err(Fault::Token(_)) => tokio::time::sleep(TOKEN_PAUSE).await,
+                signed => return signed.ok(),
+            }
+        }
+        None
     }
 }
 
@@ -229,12 +238,17 @@ mod tests {
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::execution::signer::BlockSigner;
+    use crate::keys::test_token::failing_once;
     use crate::sessions::Caller;
 
     /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
     /// signer.
     async fn pushed(world: &World, replica: u16, ledger: &Arc<Ledger>, number: u64) -> (Bytes, u32) {
-        let host = world.host(replica, ledger);
+        pushed_by(world.host(replica, ledger), number).await
+    }
+
+    async fn pushed_by(host: Arc<SessionHost>, number: u64) -> (Bytes, u32) {
         let (pushes, mut queue) = mpsc::channel(1);
         let joined = host.channels.get(&channel()).unwrap();
         let (frontend, sent_early) = (FrontendId([0; 32]), Arc::default());
@@ -278,5 +292,15 @@ mod tests {
         world.grow(&ledger, 3, 2);
         assert_eq!(pushed(&world, 2, &ledger, 1).await.1, 3);
         assert_eq!(pushed(&world, 2, &ledger, 2).await.1, 3, "not certified");
+    }
+
+    #[tokio::test]
+    async fn a_block_is_pushed_once_the_token_signs_again() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 2, 2);
+        let mut host = world.host(2, &ledger);
+        Arc::get_mut(&mut host).unwrap().signer = BlockSigner::new(Arc::new(failing_once(Duration::ZERO)));
+        assert!(!pushed_by(host, 1).await.0.is_empty());
     }
 }

@@ -9,7 +9,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::{Bodies, Push};
-use frontend_shim::links::frame::{Hello, Read, ToFrontend, ToNode, VERSION};
+use frontend_shim::links::frame::{HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, ToFrontend, ToNode, VERSION};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
 use replica_host::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
@@ -338,6 +338,19 @@ async fn a_tls_key_that_was_replaced_reads_nothing_through_a_group_that_remember
     let (numbers, refusal) = node.reading(&world.tls[2]).await.read(1).await;
     assert!(numbers.is_empty() && refusal.is_some(), "{numbers:?}");
     assert_eq!(node.reading(&world.tls[0]).await.read(1).await, (vec![1, 2, 3], None), "a member that is late");
+}
+
+#[tokio::test]
+async fn heartbeats_come_on_request_and_go_on_while_a_frame_is_incomplete() {
+    let world = World::new();
+    let node = Node::start(&world, &world.ledger()).await;
+    let mut session = node.session(&world.tls[0]).await;
+    session.is_quiet().await;
+    session.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).await;
+    session.send(ToNode::Submit(vec![0; 1000].into()).encode().slice(..500)).await;
+    for _ in 0..3 {
+        assert_eq!(session.receive().await, ToFrontend::Pong(HEARTBEAT));
+    }
 }
 
 const PATIENCE: Duration = Duration::from_secs(20);

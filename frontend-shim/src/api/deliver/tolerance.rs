@@ -1,9 +1,12 @@
 //! Decides which troubles of a channel end a Deliver request (docs/fabric-contract.md#deliver).
 
+use bytes::Bytes;
 use fabric_channel::{Certificate, ChannelConfig};
 use fabric_proto::Envelope;
+use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::SeekErrorResponse;
+use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::channels::{Channel, ChannelState, Outage};
@@ -15,6 +18,8 @@ pub(super) enum Tolerance {
     Strict {
         /// The hash of the TLS certificate that its request names; may be empty.
         tls_cert_hash: Vec<u8>,
+        /// The identity that its request names.
+        creator: Bytes,
     },
     /// It takes whatever is here.
     BestEffort,
@@ -26,7 +31,8 @@ impl Tolerance {
         if seek.error_response == i32::from(SeekErrorResponse::BestEffort) {
             return Self::BestEffort;
         }
-        Self::Strict { tls_cert_hash: request.channel_header().tls_cert_hash.to_vec() }
+        let creator = request.signature_header().map(|header| header.creator.clone()).unwrap_or_default();
+        Self::Strict { tls_cert_hash: request.channel_header().tls_cert_hash.to_vec(), creator }
     }
 
     /// Is the reader sent the blocks of a channel in this state?
@@ -40,14 +46,23 @@ impl Tolerance {
     }
 
     /// A new consenter of the first release pulls the chain with strict requests, and the quorum may depend on it. So
-    /// no outage ends the request of a consenter. The claim needs no proof: anybody may ask for the best effort.
+    /// no outage ends the request of an orderer. The claim needs no proof: anybody may ask for the best effort.
     fn is_ended_by(&self, channel: &Channel, outage: Outage) -> bool {
-        let Self::Strict { tls_cert_hash } = self else { return false };
-        channel.has_outage(outage) && !is_of_consenter(tls_cert_hash, &channel.config())
+        let Self::Strict { tls_cert_hash, creator } = self else { return false };
+        channel.has_outage(outage)
+            && !is_of_consenter(tls_cert_hash, &channel.config())
+            && !is_of_orderer(creator, &channel.config())
     }
 }
 
 fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
     let is_named = |certificate: &Certificate| Sha256::digest(certificate.der())[..] == *tls_cert_hash;
     config.consenters().iter().any(|consenter| is_named(&consenter.server_tls_cert))
+}
+
+/// The request may name another TLS certificate than the channel does, or none. The MSP's name is compared first, which
+/// spares the validation of most readers' certificates.
+fn is_of_orderer(creator: &Bytes, config: &ChannelConfig) -> bool {
+    SerializedIdentity::decode(creator.clone()).is_ok_and(|named| config.is_orderer_msp(&named.mspid))
+        && config.msps().deserialise(creator).is_ok_and(|identity| identity.may_be_orderer())
 }

@@ -1,9 +1,11 @@
 //! Configuration updates, from a client's stream into force.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fabric_channel::config_transaction::{EnvelopeSigner, SignError};
 use fabric_channel::config_tree::{Group, PolicyBody, PolicyEntry, Value};
 use fabric_channel::{Bundle, ChannelConfig, derived_bft_policy};
 use fabric_proto::common::signature_policy::{NOutOf, Type};
@@ -19,6 +21,7 @@ use futures::StreamExt as _;
 use prost::Message;
 
 use crate::support::chain::{CHANNEL, header_of, orderer, signed, writer};
+use crate::support::network::eventually;
 use crate::support::sequencer::Sequencer;
 use crate::support::server::{Accepting, PATIENCE, Server, envelopes};
 
@@ -278,4 +281,61 @@ fn move_to(config: &ChannelConfig, mapping: &fabric_proto::common::Orderers) -> 
     let policy = PolicyEntry { version: present.version + 1, policy: Some(body), ..present };
     let values = vec![("Orderers", changed(config, "Orderers", mapping))];
     update_of(values, vec![("BlockValidation", policy)])
+}
+
+/// Signs like a token that may hang or fail.
+#[derive(Default)]
+struct Token {
+    /// Write-locked to make signing hang.
+    gate: RwLock<()>,
+    calls: AtomicUsize,
+    /// The call that fails, counted from 0.
+    failing: Option<usize>,
+}
+
+impl EnvelopeSigner for Token {
+    fn creator(&self) -> Bytes {
+        orderer().creator()
+    }
+
+    fn sign(&self, payload: &[u8]) -> Result<Bytes, SignError> {
+        let call = self.calls.fetch_add(1, Ordering::SeqCst);
+        drop(self.gate.read());
+        if self.failing == Some(call) {
+            Err(SignError("unplugged".to_owned()))
+        } else {
+            Ok(orderer().sign(payload).into())
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_update_that_was_overtaken_outlasts_a_failure_of_the_token() {
+    let (mut server, sequencer) = world().await;
+    server.serve_by(Arc::clone(&sequencer) as _, Some(Arc::new(Token { failing: Some(2), ..Token::default() })));
+    let config = server.channel.config();
+    sequencer.hold();
+    taken(&server, update(&config, "BatchTimeout", &timeout("7s"))).await;
+    taken(&server, update(&config, "BatchSize", &size(7))).await;
+    sequencer.release();
+    sequence(&server.channel, 2).await;
+}
+
+#[tokio::test]
+#[allow(clippy::await_holding_lock)]
+async fn a_token_that_hangs_holds_up_no_ordinary_envelope_and_no_update_beyond_its_deadline() {
+    let ((mut server, sequencer), token) = (world().await, Arc::new(Token::default()));
+    server.serve_by(sequencer as _, Some(Arc::clone(&token) as _));
+    let _hanging = token.gate.write().unwrap();
+    let update = update(&server.channel.config(), "BatchTimeout", &timeout("7s"));
+    // Enough to occupy every thread of a pool.
+    let threads = std::thread::available_parallelism().unwrap().get();
+    let updates = futures::future::join_all((0..threads).map(|_| send(&server, update.clone())));
+    let ordinary = async {
+        eventually("the token is asked", || token.calls.load(Ordering::SeqCst) > 0).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        taken(&server, signed(&writer(), header_of(CHANNEL, HeaderType::Message), b"data")).await;
+    };
+    let (answers, ()) = tokio::join!(updates, ordinary);
+    assert!(answers.iter().all(|(status, _)| *status == Status::ServiceUnavailable), "{answers:?}");
 }

@@ -314,6 +314,19 @@ async fn a_channel_in_error_serves_only_the_best_effort() {
     assert_eq!(gone.next(PATIENCE).await, Said::Status(Status::NotFound));
 }
 
+/// A new consenter of the first release asks strictly, and names no TLS certificate if its listener has no TLS.
+#[tokio::test]
+async fn an_outage_ends_no_request_of_an_orderer() {
+    let server = server(5);
+    let client = server.tcp_client().await;
+    server.channel.set_outage(frontend_shim::channels::Outage::CutOff, true);
+    let mut of_user = Reader::seek(&client, &seek("1", "1")).await;
+    assert_eq!(of_user.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    let mut of_orderer = Reader::open(&client).await;
+    of_orderer.send(signed(&chain::orderer(), request_header(CHANNEL), &seek("1", "1").encode_to_vec()));
+    assert_eq!(of_orderer.rest(PATIENCE).await, (vec![1], Said::Status(Status::Success)));
+}
+
 /// Streams whose clients read nothing, on connections that take nothing, with windows that would take everything.
 #[tokio::test]
 async fn a_client_that_stops_reading_costs_one_block_and_disturbs_nobody() {

@@ -1,49 +1,90 @@
-//! What a frontend of its own does when nodes fall silent.
+//! What a frontend does when nodes fall silent.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use frontend_client::message::Bodies;
 use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
 use frontend_shim::channels::Outage;
-use frontend_shim::links::frame::{ToFrontend, ToNode};
+use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
 use frontend_shim::links::frontend::FrontendHandle;
+use frontend_shim::links::router::Router;
+use mod_smart::ReplicaId;
+use replica_host::net::framing::{FIRST_NOTICE, encode_frame};
 use tokio::io::DuplexStream;
 
 use crate::support::network::{FakeNode, LocalChannel, Network, channel_id, eventually};
 
 #[tokio::test]
-async fn a_channel_of_type_etcdraft_is_out_of_service_only_while_no_quorum_answers() {
-    let raft = |n: usize| Network::new(&PORTS[..n]).on_etcdraft();
-    let mut cases = Vec::new();
-    for (network, answering, expected) in [
-        (raft(4), 3, (false, false)),
-        (Network::new(&PORTS), 0, (false, false)),
-        (raft(2), 1, (true, false)),
-        (raft(2), 0, (true, true)),
-        (raft(4), 2, (true, true)),
-    ] {
-        cases.push((Case::start(&network, answering).await, expected));
-    }
-    tokio::time::sleep(Duration::from_secs(4)).await;
-    assert!(cases.iter().all(|(case, _)| case.outages() == (false, false)), "before the election timeout");
-    let (last, _) = cases.last().unwrap();
-    eventually("the quorum is missed", || last.outages().0).await;
+async fn a_channel_of_type_etcdraft_is_out_of_service_only_while_too_few_nodes_are_in_reach() {
+    use Manner::{Beats, Busy, Falls, Gone, Trickles};
+    // With the number of members that the node is linked with; none for a frontend of its own.
+    let table: [(&[Manner], _, _); 11] = [
+        (&[Beats, Beats, Beats, Falls], Some(4), (false, false)),
+        (&[Busy, Busy, Busy, Busy], Some(4), (false, false)),
+        (&[Busy, Busy, Busy, Busy], None, (false, false)),
+        (&[Trickles, Trickles, Trickles, Gone], None, (false, false)),
+        (&[Busy], Some(1), (false, false)),
+        (&[Beats, Beats, Gone, Falls], None, (false, false)),
+        (&[Beats, Falls, Gone, Gone], None, (true, true)),
+        (&[Busy, Falls], Some(2), (true, false)),
+        (&[Falls, Gone], None, (true, true)),
+        (&[Beats, Beats, Beats, Beats], Some(2), (true, true)),
+        (&[Beats, Beats, Falls, Falls], Some(4), (true, true)),
+    ];
+    let networks = table.map(|(manners, ..)| Network::new(&PORTS[..manners.len()]).on_etcdraft());
+    let of_bft = Case::start(&Network::new(&PORTS), &[Gone; 4], Some(1)).await;
+    let starts =
+        networks.iter().zip(table).map(|(network, (manners, linked, _))| Case::start(network, manners, linked));
+    let mut cases = futures::future::join_all(starts).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(cases.iter().all(|case| case.outages() == (false, false)), "before the election timeout");
+    let all = || cases.iter().zip(table);
+    eventually("the quorum is missed", || all().all(|(case, (.., expected))| case.outages().0 || !expected.0)).await;
     tokio::time::sleep(Duration::from_millis(600)).await;
-    for (at, (case, expected)) in cases.iter().enumerate() {
-        assert_eq!(case.outages(), *expected, "case {at}");
+    for (case, (manners, linked, expected)) in all() {
+        assert_eq!(case.outages(), expected, "{manners:?}, {linked:?}");
     }
-    let (mut last, _) = cases.pop().unwrap();
-    tokio::spawn(answer_pings(last.silent.pop().unwrap()));
+    assert_eq!(of_bft.outages(), (false, false));
+    let mut last = cases.pop().unwrap();
+    tokio::spawn(beat(last.silent.pop().unwrap()));
     eventually("the quorum is back", || last.outages() == (false, false)).await;
 }
 
 #[tokio::test]
 async fn an_envelope_that_no_node_acknowledges_is_refused_before_a_gateway_gives_up() {
-    let case = Case::start(&Network::new(&PORTS), 4).await;
+    let case = Case::start(&Network::new(&PORTS), &[Manner::Busy; 4], None).await;
     let (since, order) = (Instant::now(), Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") });
     assert_eq!(case.frontend.submit(&channel_id(), order).await, Err(SubmitError::TimedOut));
     assert!(since.elapsed() < Duration::from_secs(10));
+}
+
+#[tokio::test]
+async fn the_relay_keeps_the_deadline_that_it_is_given() {
+    let case = Case::start(&Network::new(&PORTS), &[Manner::Busy; 4], None).await;
+    let router = Router::new();
+    router.add(channel_id(), Arc::new(case.frontend.clone()));
+    let (since, order) = (Instant::now(), Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") });
+    let deadline = (since + Duration::from_millis(100)).into();
+    assert_eq!(router.submit_until(&channel_id(), order, deadline).await, Err(SubmitError::TimedOut));
+    assert!(since.elapsed() < Duration::from_secs(5));
+    assert_eq!(case.frontend.counters().envelopes_timed_out, 1);
+}
+
+/// What a node does after its Welcome.
+#[derive(Clone, Copy, Debug)]
+enum Manner {
+    /// Sends heartbeats once it is asked.
+    Beats,
+    /// Reads nothing and sends nothing, like a node of the first release under load.
+    Busy,
+    /// Sends a heartbeat, and then nothing.
+    Falls,
+    /// Sends a heartbeat, and then a frame that takes longer than the test.
+    Trickles,
+    /// Closes the connection.
+    Gone,
 }
 
 struct Case {
@@ -54,13 +95,24 @@ struct Case {
 }
 
 impl Case {
-    async fn start(network: &Network, answering: usize) -> Self {
-        let (frontend, mut silent) = network.welcomed(Bodies::Pushed).await;
-        let local = network.channel();
+    async fn start(network: &Network, manners: &[Manner], linked: Option<u16>) -> Self {
+        let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;
+        if let Some(count) = linked {
+            frontend.follow_links(move || (0..count).map(ReplicaId).collect());
+        }
+        let (local, mut silent) = (network.channel(), Vec::new());
         frontend.add_channel(local.channel.clone()).unwrap();
         frontend.is_taking(&channel_id()).await;
-        for node in silent.drain(..answering) {
-            tokio::spawn(answer_pings(node));
+        for (mut node, manner) in nodes.into_iter().zip(manners) {
+            if matches!(manner, Manner::Falls | Manner::Trickles) {
+                node.send(ToFrontend::Pong(HEARTBEAT)).await;
+            }
+            match manner {
+                Manner::Beats => drop(tokio::spawn(beat(node))),
+                Manner::Trickles => drop(tokio::spawn(trickle(node))),
+                Manner::Busy | Manner::Falls => silent.push(node),
+                Manner::Gone => {}
+            }
         }
         Self { frontend, local, silent }
     }
@@ -71,11 +123,19 @@ impl Case {
     }
 }
 
-async fn answer_pings(mut node: FakeNode<DuplexStream>) {
+async fn beat(mut node: FakeNode<DuplexStream>) {
+    while !matches!(node.next().await, ToNode::Ping(HEARTBEATS_WANTED)) {}
     loop {
-        if let ToNode::Ping(number) = node.next().await {
-            node.send(ToFrontend::Pong(number)).await;
-        }
+        node.send(ToFrontend::Pong(HEARTBEAT)).await;
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+    }
+}
+
+async fn trickle(mut node: FakeNode<DuplexStream>) {
+    let frame = encode_frame(FIRST_NOTICE, &[&[0; 1000]]);
+    for at in 0..frame.len() {
+        node.send_bytes(frame.slice(at..=at)).await;
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 

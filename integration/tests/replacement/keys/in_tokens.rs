@@ -71,6 +71,31 @@ async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_could_not_start_for_its_token_starts_when_the_token_is_back() {
+    let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let token = softhsm.import(&orderers, 5, Usage::Sign);
+    token.configure(&mut orderers);
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let height = orderers.check_chain_at(&[1], &sent).await;
+    wait_until("the follower has the blocks", async || Ok(orderers.info(5).await["height"] == height)).await.unwrap();
+
+    // The stream that is open brings the config block without another signature.
+    let away = token.folder.with_extension("away");
+    fs::rename(&token.folder, &away).unwrap();
+    let described = orderers.described(5, 5);
+    let wish: Vec<_> = ["consenter", "add"].into_iter().chain(described.iter().map(String::as_str)).collect();
+    orderers.change(1, &wish).await;
+    let waits = async || Ok(orderers.said(5).contains("starts when the token signs again"));
+    wait_until("the group waits for the token", waits).await.unwrap();
+    fs::rename(away, &token.folder).unwrap();
+    orderers.wait_until_ready(5).await;
+    sent.extend(orderers.order(5, 5).await);
+    one_chain(&orderers, &[1, 5], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_never_binds_a_second_vote_key() {
     let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;

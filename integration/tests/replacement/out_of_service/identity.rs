@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fabric_channel::config_tree::Group;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
@@ -56,14 +57,36 @@ async fn a_node_whose_identity_turns_unacceptable_names_the_setting_and_sends_cl
     orderers.set(1..=1, MSP_ID, ORDERER_MSP_ID);
     enrol(&orderers.keys, 1, Some("orderer"), Duration::from_secs(2));
     orderers.crash(1).await;
-    orderers.wait_for_reason(1, "its certificate expired at").await;
+    orderers.wait_for_warning(1, "the signing certificate of this node expired at").await;
     sent.extend(orderers.order(1, 5).await);
     orderers.check_chain_at(&[1], &sent).await;
     let (status, info) = answer(&orderers.endpoint(1), orderers.batch_size_update(&orderers.genesis)).await.unwrap();
     assert!(status == Status::ServiceUnavailable && info.contains("this orderer has expired"), "{info}");
     assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
-    let refused = join(orderers.admin(1), &orderers.genesis).await;
-    assert!(refused.status == 400 && refused.text().contains("put a renewed one into"), "{}", refused.text());
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_that_a_node_does_not_satisfy_is_a_failure_only_if_it_spoils_its_work() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_again(1).await;
+    let unsigned = orderers.raft_genesis_with(&[1], |channel| {
+        only_admins(channel.groups.get_mut("Orderer").unwrap(), "BlockValidation");
+    });
+    let refused = join(orderers.admin(1), &unsigned).await;
+    assert!(refused.status == 400 && refused.text().contains("satisfy BlockValidation"), "{}", refused.text());
+
+    orderers.genesis = orderers.raft_genesis_with(&[1], |channel| {
+        ["Writers", "Readers"].into_iter().for_each(|name| only_admins(channel, name))
+    });
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+    orderers.wait_for_warning(1, "does not satisfy /Channel/Writers").await;
+    orderers.start_and_join(&[2]).await;
+    orderers.wait_for_reason(2, "does not satisfy /Channel/Readers").await;
+}
+
+fn only_admins(group: &mut Group, policy: &str) {
+    group.policies.insert(policy.to_owned(), group.policies["Admins"].clone());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +109,7 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_CERTIFICATE", &file("tls/server.crt"));
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_PRIVATEKEY", &file("tls/server.key"));
     orderers.start_and_join(&[1, 2]).await;
-    orderers.wait_for_reason(1, "with another signing key, so it only follows: correct General.LocalMSPDir").await;
+    orderers.wait_for_warning(1, "has the TLS key of consenter 1").await;
     orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
 }
 

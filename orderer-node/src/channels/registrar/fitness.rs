@@ -19,62 +19,90 @@ use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Following, Inner};
 use crate::execution::joined::JoinedChannel;
 
+/// What is wrong with this node on one channel.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Why it cannot do its work. These make it unready.
+    pub(super) failures: Vec<String>,
+    /// What its operator should correct, although it does its work.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Findings {
+    fn add(&mut self, spoils_work: bool, what: impl ToString) {
+        let list = if spoils_work { &mut self.failures } else { &mut self.warnings };
+        list.push(what.to_string());
+    }
+}
+
 impl Inner {
-    /// Refuses a join with an identity that the channel does not accept. A follower's authority may be missing from the
-    /// block: the orderers check its requests against their newest configuration.
+    /// Refuses a join with an identity that the channel does not accept.
     pub(super) fn check_join(&self, join: &JoinBlock) -> Result<(), String> {
         let duty = if self.is_member(&join.config) { Duty::Order } else { Duty::Follow };
         match rejection(&self.keys.identity, &join.config, duty) {
-            Some(rejection) if duty == Duty::Order || !rejection.is_stranger() => {
-                let hint = "; if a later configuration accepts it, join with the newest config block";
-                Err(format!("{rejection}{}", if rejection.is_expiry() { "" } else { hint }))
+            Some(rejection) if rejection.bars_join(duty) => {
+                Err(format!("{rejection}; if a later configuration accepts it, join with the newest config block"))
             }
             _ => Ok(()),
         }
     }
 
-    /// All reasons, as one text. May read files.
-    pub(super) fn failure(&self, id: &ChannelId) -> Option<String> {
+    /// May read files.
+    pub(super) fn findings(&self, id: &ChannelId) -> Findings {
         let entries = self.entries();
-        let reasons = match entries.get(id)? {
-            Entry::Failed { why, .. } => vec![why.clone()],
-            Entry::Consenter { group, channel, .. } => {
+        match entries.get(id) {
+            Some(Entry::Failed { why, .. }) => Findings { failures: vec![why.clone()], warnings: Vec::new() },
+            Some(Entry::Consenter { group, channel, .. }) => {
                 let (group, channel) = (*group, Arc::clone(channel));
                 drop(entries);
-                self.consenter_failures(group, &channel)
+                self.consenter_findings(group, &channel)
             }
-            Entry::Follower { following, .. } => {
+            Some(Entry::Follower { following, .. }) => {
                 let following = following.clone();
                 drop(entries);
-                self.follower_failures(&following)
+                self.follower_findings(&following)
             }
-            Entry::Changing { .. } | Entry::Removing => Vec::new(),
-        };
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+            Some(Entry::Changing { .. } | Entry::Removing) | None => Findings::default(),
+        }
     }
 
-    fn consenter_failures(&self, group: GroupId, channel: &JoinedChannel) -> Vec<String> {
-        let config = channel.newest_config();
-        let mut reasons = Vec::from_iter(rejection(&self.keys.identity, &config, Duty::Order).map(|it| it.to_string()));
+    fn consenter_findings(&self, group: GroupId, channel: &JoinedChannel) -> Findings {
+        let (config, mut findings) = (channel.newest_config(), Findings::default());
+        if let Some(rejection) = rejection(&self.keys.identity, &config, Duty::Order) {
+            findings.add(rejection.spoils_blocks, rejection);
+        }
         if channel.served.has_outage(Outage::NoQuorum) {
-            reasons.push("no quorum of its consenters answers, so clients are sent to other orderers".to_owned());
+            findings.add(true, "no quorum of its consenters answers, so clients are sent to other orderers");
         }
         // Links outlast a change of keys, and any channel of the group may name the new ones.
         if let Some(hosted) = self.hosting.find(group).filter(|hosted| !hosted.has_quorum())
             && let Some(us) = config.consenters().get(hosted.me.index()).filter(|_| channel.moved.borrow().is_none())
         {
-            reasons.extend(self.tls_keys().mismatch(us));
+            findings.failures.extend(self.tls_keys().mismatch(us));
         }
-        reasons
+        findings
     }
 
-    fn follower_failures(&self, following: &Following) -> Vec<String> {
-        let config = Arc::clone(&following.progress.config.borrow());
+    /// A follower's identity is a failure only if the orderers have refused it since the join. A node that was removed
+    /// from one channel later may still order others.
+    fn follower_findings(&self, following: &Following) -> Findings {
+        let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
-        let rejection = rejection(&self.keys.identity, &config, Duty::Follow);
-        let rejection = rejection.filter(|rejection| is_forbidden || !rejection.is_stranger());
-        let seat = following.seat.load().as_ref().map(ToString::to_string);
-        rejection.map(|rejection| rejection.to_string()).into_iter().chain(seat).collect()
+        let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
+        match rejection(&self.keys.identity, &config, Duty::Follow) {
+            Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
+            // The configuration that took the right away is not sent to this node.
+            None if is_forbidden => findings.add(
+                false,
+                "the channel's orderers refuse to send it blocks (FORBIDDEN): its identity must satisfy \
+                 /Channel/Readers of the newest configuration",
+            ),
+            _ => {}
+        }
+        if let Some(seat) = following.seat.load().as_ref() {
+            findings.add(seat.is_certain(), seat);
+        }
+        findings
     }
 
     fn is_member(&self, config: &ChannelConfig) -> bool {
@@ -95,8 +123,10 @@ pub(super) async fn watch_consenter(identity: Arc<SigningIdentity>, channel: Arc
         sequences.mark_unchanged();
         let rejection = rejection(&identity, &channel.newest_config(), Duty::Order);
         channel.served.set_outage(Outage::RejectedIdentity, rejection.as_ref().is_some_and(|it| it.spoils_blocks));
-        if let Some(rejection) = rejection.as_ref().filter(|_| rejection != logged) {
-            tracing::error!(channel = %channel.served.id(), "{rejection}");
+        match rejection.as_ref().filter(|_| rejection != logged) {
+            Some(new) if new.spoils_blocks => tracing::error!(channel = %channel.served.id(), "{new}"),
+            Some(new) => tracing::warn!(channel = %channel.served.id(), "{new}"),
+            None => {}
         }
         logged = rejection;
         if sequences.changed().await.is_err() {
@@ -115,6 +145,9 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
         following.is_member.store(is_member, Ordering::Relaxed);
         let others = if is_member { &[] } else { config.consenters() };
         let others: Vec<_> = others.iter().map(|other| (other, inner.hosting.dialled(other.address()))).collect();
+        if let Some(rejection) = rejection(&inner.keys.identity, &config, Duty::Follow).filter(|it| !it.is_stranger()) {
+            tracing::warn!(channel = %config.channel_id(), "{rejection}");
+        }
         let keys = inner.tls_keys();
         drop(inner);
         let looking = async {

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::former_groups::FormerGroups;
 use super::join_block::{JoinBlock, OurKeys, group_of};
-use super::sources::{Puller, Source};
+use super::sources::{OpenError, Puller, Source};
 use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
 use crate::client::{ClientError, Seek};
 
@@ -45,7 +45,7 @@ pub(super) struct Follower {
 pub(super) struct Progress {
     /// The newest configuration known: that of the join block, or a later one.
     pub(super) config: watch::Sender<Arc<ChannelConfig>>,
-    /// Has a source answered FORBIDDEN since the last block?
+    /// Have so many sources answered FORBIDDEN since the last block that one of them is correct?
     pub(super) is_forbidden: AtomicBool,
 }
 
@@ -54,12 +54,38 @@ impl Progress {
         Self { config: watch::Sender::new(Arc::new(join.config.clone())), is_forbidden: AtomicBool::new(false) }
     }
 
-    fn on_advanced(&self, position: &VerifiedChain) {
+    fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
         self.is_forbidden.store(false, Ordering::Relaxed);
+        // Before the join block has matched, a configuration may be a source's forgery.
+        if position.next() <= join.number {
+            return;
+        }
         let known = self.config.borrow().sequence();
         if let Some(config) = position.config().filter(|config| config.sequence() > known) {
             self.config.send_replace(Arc::new(config.clone()));
         }
+    }
+}
+
+/// The sources whose last answer was FORBIDDEN.
+#[derive(Debug, Default)]
+struct Forbidding(BTreeSet<String>);
+
+impl Forbidding {
+    /// Notes how a pull ended. A source that is out of reach keeps its last answer.
+    fn note(&mut self, source: &str, end: &PullEnd) {
+        match end {
+            PullEnd::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN" => {
+                self.0.insert(source.to_owned());
+            }
+            PullEnd::Silent(_) => _ = self.0.remove(source),
+            _ => {}
+        }
+    }
+
+    /// Are they more than may be faulty, or all that there are?
+    fn is_conclusive<'a>(&self, faults: usize, mut sources: impl Iterator<Item = &'a str>) -> bool {
+        self.0.len() > faults || sources.all(|source| self.0.contains(source))
     }
 }
 
@@ -80,6 +106,8 @@ pub(super) enum Outcome {
 enum PullEnd {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error("{0}")]
+    Unreachable(String),
     #[error("no block for {} s", .0.as_secs())]
     Silent(Duration),
     #[error("it ended a range without end")]
@@ -96,6 +124,15 @@ enum PullEnd {
     OtherChain,
 }
 
+impl From<OpenError> for PullEnd {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Silent(waited) => Self::Silent(waited),
+            OpenError::Failed(why) => Self::Unreachable(why),
+        }
+    }
+}
+
 impl Follower {
     /// Follows until there is nothing more to follow.
     ///
@@ -103,12 +140,12 @@ impl Follower {
     /// The ledger cannot be read or written, or holds another history than the orderers.
     pub(super) async fn run(self) -> anyhow::Result<Outcome> {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
-        self.progress.on_advanced(&position);
+        self.progress.on_advanced(&position, &self.join);
         let channel = self.join.config.channel_id().clone();
         let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
         // The sources that sent a block that does not fit, and the source of the newest stored block.
         let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
-        let mut contradicting = BTreeSet::new();
+        let (mut contradicting, mut forbidding) = (BTreeSet::new(), Forbidding::default());
         for turn in self.attempt.. {
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
@@ -121,6 +158,7 @@ impl Follower {
             let pulled = self.pull(endpoint, &mut position).await;
             if position.next() > before {
                 contradicting.clear();
+                forbidding = Forbidding::default();
                 newest_from = Some(endpoint.name().to_owned());
             }
             // Waiting for a silent source counts as the pause.
@@ -130,9 +168,9 @@ impl Follower {
                 Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
                 Err(PullEnd::Ledger(error)) => return Err(error.into()),
                 Err(end) => {
-                    if matches!(&end, PullEnd::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN") {
-                        self.progress.is_forbidden.store(true, Ordering::Relaxed);
-                    }
+                    forbidding.note(endpoint.name(), &end);
+                    let is_forbidden = forbidding.is_conclusive(self.faults(), sources.iter().map(Source::name));
+                    self.progress.is_forbidden.store(is_forbidden, Ordering::Relaxed);
                     if matches!(end, PullEnd::Refused { .. }) && position.next() <= self.join.number {
                         unfitting.insert(endpoint.name().to_owned());
                         if unfitting.len() > self.faults() {
@@ -180,9 +218,10 @@ impl Follower {
 
     /// Pulls from one source, until it fails or this node turns out to be a consenter.
     async fn pull(&self, endpoint: &Source, position: &mut VerifiedChain) -> Result<(), PullEnd> {
-        let mut blocks = endpoint.open(Seek::from(position.next())).await?;
+        let wait_for = |number: u64| if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
+        let mut blocks = endpoint.open(Seek::from(position.next()), wait_for(position.next())).await?;
         while !self.is_consenter(position) {
-            let answer_timeout = if position.next() <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
+            let answer_timeout = wait_for(position.next());
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
             self.take(block.ok_or(PullEnd::Ended)?, position).await?;
         }
@@ -200,7 +239,7 @@ impl Follower {
             return Err(PullEnd::OtherChain);
         }
         position.advance(self.store(verified).await?);
-        self.progress.on_advanced(position);
+        self.progress.on_advanced(position, &self.join);
         Ok(())
     }
 
@@ -219,3 +258,37 @@ const QUIET_MAX: Duration = Duration::from_secs(15);
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn a_pulled_configuration_counts_only_once_the_join_block_has_matched() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.append(&ledger, 1, vec![world.changed(99, |_| {}).1]);
+        let position = VerifiedChain::below(&ledger, 2).unwrap();
+        for (number, sequence) in [(2, 0), (1, 99)] {
+            let join = JoinBlock { number, ..JoinBlock::decode(ledger.read(0).unwrap().unwrap().encoded()).unwrap() };
+            let progress = Progress::new(&join);
+            progress.on_advanced(&position, &join);
+            assert_eq!(progress.config.borrow().sequence(), sequence);
+        }
+    }
+
+    #[test]
+    fn a_follower_is_forbidden_only_if_a_correct_source_says_so() {
+        let forbidden = PullEnd::Client(ClientError::Status { endpoint: String::new(), status: "FORBIDDEN".into() });
+        let (mut forbidding, all) = (Forbidding::default(), || ["a", "b", "c", "d"].into_iter());
+        (0..3).for_each(|_| forbidding.note("a", &forbidden));
+        assert!(!forbidding.is_conclusive(1, all()));
+        assert!(forbidding.is_conclusive(1, ["a"].into_iter()), "there is no other source");
+        forbidding.note("b", &forbidden);
+        assert!(forbidding.is_conclusive(1, all()));
+        forbidding.note("b", &PullEnd::Silent(QUIET_MAX));
+        assert!(!forbidding.is_conclusive(1, all()));
+    }
+}

@@ -15,7 +15,8 @@ impl Entry {
             Self::Consenter { .. } | Self::Failed { .. } => true,
             Self::Changing { relation, .. } => *relation == ConsensusRelation::Consenter,
             Self::Follower { following, .. } => {
-                following.is_member.load(Ordering::Relaxed) || following.seat.load().is_some()
+                following.is_member.load(Ordering::Relaxed)
+                    || following.seat.load().as_ref().is_some_and(|seat| seat.is_certain())
             }
             Self::Removing => false,
         }

@@ -132,7 +132,7 @@ impl Inner {
 async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<bool> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let mut blocks = source.open(newest).await?;
+    let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
     let mut numbers: Vec<u64> = Vec::new();
     let mut at = last_config_index(&the_one(&mut blocks).await?)?;
     while at >= next {

@@ -1,6 +1,7 @@
 //! The orderers that a channel's configuration names, as Deliver sources of blocks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fabric_channel::ChannelConfig;
@@ -17,6 +18,7 @@ pub(super) struct Puller {
     identity: Arc<SigningIdentity>,
     /// The TLS identities to try, in this order. None stands for a connection in the clear.
     transports: Vec<Option<TlsIdentity>>,
+    has_fallen_back: Arc<AtomicBool>,
 }
 
 /// One address of an orderer.
@@ -25,6 +27,19 @@ pub(super) struct Source {
     address: String,
     /// The ways to connect, each with the signer of requests that are bound to it.
     ways: Vec<(Endpoint, EnvelopeFactory)>,
+    /// Has the use of a later way been logged, for any source?
+    has_fallen_back: Arc<AtomicBool>,
+}
+
+/// Why a request to a source has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OpenError {
+    /// The connection stands. Fabric's orderer sends not even the headers of its response until it has a block.
+    #[error("no block for {} s", .0.as_secs())]
+    Silent(Duration),
+    /// With the error of each way.
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl Puller {
@@ -36,7 +51,7 @@ impl Puller {
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
             transports.push(server.cloned());
         }
-        Self { identity, transports }
+        Self { identity, transports, has_fallen_back: Arc::default() }
     }
 
     /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
@@ -63,7 +78,11 @@ impl Puller {
                 .inspect_err(|error| tracing::warn!(address, %error, "an orderer that cannot be asked for blocks"));
             Some((endpoint.ok()?, asker.clone().bound_to(identity.certificate())))
         };
-        Source { address: address.to_owned(), ways: self.transports.iter().filter_map(way).collect() }
+        Source {
+            address: address.to_owned(),
+            ways: self.transports.iter().filter_map(way).collect(),
+            has_fallen_back: Arc::clone(&self.has_fallen_back),
+        }
     }
 }
 
@@ -72,20 +91,88 @@ impl Source {
         &self.address
     }
 
-    /// Requests a range in the first way that works. The error is that of the first way.
-    pub(super) async fn open(&self, seek: Seek) -> Result<DeliverClient, ClientError> {
-        let failed = |why: &str| ClientError::Connect { endpoint: self.address.clone(), why: why.to_owned() };
-        let mut first_error = None;
+    /// Requests a range in the first way that works. A source that is connected has `answer_timeout` to answer.
+    pub(super) async fn open(&self, seek: Seek, answer_timeout: Duration) -> Result<DeliverClient, OpenError> {
+        let mut errors = Vec::new();
         for (endpoint, asker) in &self.ways {
-            let opening = async { DeliverClient::open(&endpoint.connect().await?, asker, seek).await };
-            match timeout(OPEN_TIMEOUT, opening).await.unwrap_or_else(|_| Err(failed("no answer"))) {
-                Ok(blocks) => return Ok(blocks),
-                Err(error) => first_error = first_error.or(Some(error)),
+            let opened = match endpoint.connect().await {
+                Ok(connection) => timeout(answer_timeout, DeliverClient::open(&connection, asker, seek)).await,
+                Err(error) => Ok(Err(error)),
+            };
+            match opened.map_err(|_| OpenError::Silent(answer_timeout))? {
+                Ok(blocks) => {
+                    self.log_fallback(&errors);
+                    return Ok(blocks);
+                }
+                // No other way mends our signing key.
+                Err(ClientError::Material(why)) => return Err(OpenError::Failed(why)),
+                Err(error) => errors.push(error.to_string()),
             }
         }
-        Err(first_error.unwrap_or_else(|| failed("the TLS authorities of its organisation are unusable")))
+        if errors.is_empty() {
+            errors.push("the TLS authorities of its organisation are unusable".to_owned());
+        }
+        Err(OpenError::Failed(errors.join(&format!("; {FALLBACK}: "))))
+    }
+
+    fn log_fallback(&self, errors: &[String]) {
+        if let Some(error) = errors.first()
+            && !self.has_fallen_back.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(source = self.address, %error,
+                "blocks are pulled {FALLBACK}, because TLS with the cluster's client certificate failed");
+        }
     }
 }
 
-/// How long a source may take to accept a connection and a stream.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off)";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::channel;
+    use crate::keys::test_token::{failing_once, in_file};
+
+    /// Takes connections and says nothing.
+    async fn silent() -> (TcpListener, Endpoint) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::tcp(&listener.local_addr().unwrap().to_string());
+        (listener, endpoint)
+    }
+
+    async fn error_of(endpoints: Vec<Endpoint>, identity: SigningIdentity) -> OpenError {
+        let asker = EnvelopeFactory::new(channel(), identity);
+        let ways = endpoints.into_iter().map(|endpoint| (endpoint, asker.clone())).collect();
+        let source = Source { address: "source".to_owned(), ways, has_fallen_back: Arc::default() };
+        source.open(Seek::from(1), Duration::from_secs(2)).await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_source_that_is_connected_and_has_no_block_yet_is_not_asked_in_another_way() {
+        let ((_first, first_way), (second, second_way)) = (silent().await, silent().await);
+        assert!(matches!(error_of(vec![first_way, second_way], in_file()).await, OpenError::Silent(_)));
+        assert!(timeout(Duration::from_millis(10), second.accept()).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_error_of_each_way_is_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let ways = ["first.sock", "second.sock"].map(|name| Endpoint::unix(&folder.path().join(name)));
+        let error = error_of(ways.to_vec(), in_file()).await.to_string();
+        assert!(error.contains("first.sock") && error.contains("second.sock"), "{error}");
+    }
+
+    /// The runtime has one thread.
+    #[tokio::test]
+    async fn a_slow_token_holds_up_no_other_task_and_its_failure_is_reported() {
+        let (_listener, way) = silent().await;
+        let opening = tokio::spawn(error_of(vec![way], failing_once(Duration::from_secs(1))));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert!(!opening.is_finished());
+        let error = opening.await.unwrap().to_string();
+        assert!(error.contains("cannot be signed") && error.contains("unplugged"), "{error}");
+    }
+}

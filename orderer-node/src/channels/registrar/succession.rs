@@ -9,6 +9,7 @@
 //! a consenter becomes a follower.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use block_store::consenter_history::ConsenterSpan;
@@ -16,6 +17,7 @@ use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
+use frontend_shim::identity::token::{Cause, TokenError};
 use mod_smart::GroupId;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -144,11 +146,45 @@ impl Inner {
             _ => return,
         };
         if let Err(error) = self.take_to_successor(id, left, group).await {
-            tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be taken to its new ordering group");
-            let why = format!("it cannot be taken to its new ordering group: {error:#}");
-            self.fail(id, ConsensusRelation::Consenter, why);
-            self.hosting.detach(id).await;
+            self.fail_to_start(id, &error).await;
         }
+    }
+
+    /// Tries again to start the group of a channel once the token signs. The administrator's changes go on meanwhile.
+    pub(super) fn go_on_later(self: &Arc<Self>, id: ChannelId, waiting: Arc<JoinedChannel>, arrival: Arrival) {
+        let (inner, waiting, key) =
+            (Arc::downgrade(self), Arc::downgrade(&waiting), Arc::clone(self.keys.identity.key()));
+        tokio::spawn(async move {
+            tokio::time::sleep(RETRY_AFTER).await;
+            while waiting.strong_count() > 0 && key.token().is_some_and(|token| token.failure().is_some()) {
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
+            let (Some(inner), Some(waiting)) = (inner.upgrade(), waiting.upgrade()) else { return };
+            let _change = inner.change.lock().await;
+            let is_same = matches!(inner.entries().get(&id),
+                Some(Entry::Consenter { channel, .. }) if Arc::ptr_eq(channel, &waiting));
+            if is_same && let Err(error) = inner.go_on_again(&id, &waiting, arrival).await {
+                inner.fail_to_start(&id, &error).await;
+            }
+        });
+    }
+
+    async fn go_on_again(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        waiting: &JoinedChannel,
+        arrival: Arrival,
+    ) -> anyhow::Result<()> {
+        let join = JoinBlock::decode(self.store.read(id)?).map_err(anyhow::Error::msg)?;
+        let prepared = self.prepare(join, 0, Arc::clone(&waiting.ledger))?;
+        self.go_on(prepared, arrival, Some(Arc::clone(&waiting.served))).await
+    }
+
+    async fn fail_to_start(&self, id: &ChannelId, error: &anyhow::Error) {
+        tracing::error!(channel = %id, error = format!("{error:#}"),
+            "the channel cannot be taken to its new ordering group");
+        self.fail(id, ConsensusRelation::Consenter, format!("it cannot be taken to its new ordering group: {error:#}"));
+        self.hosting.detach(id).await;
     }
 
     async fn take_to_successor(
@@ -175,6 +211,12 @@ impl Inner {
         }
         self.go_on(prepared, Arrival::Moving, Some(Arc::clone(&left.served))).await
     }
+}
+
+/// Is this a failure of the token that may pass without a restart?
+pub(super) fn is_transient(error: &anyhow::Error) -> bool {
+    let mut of_token = error.chain().filter_map(|cause| cause.downcast_ref::<TokenError>());
+    of_token.any(|error| !matches!(error.cause, Cause::Secrets(_) | Cause::NotKept { .. } | Cause::Pin(_)))
 }
 
 impl Joining {
@@ -247,3 +289,6 @@ async fn wait_for_move(inner: Weak<Inner>, collects: bool, id: ChannelId, channe
         inner.succeed(&id, &channel).await;
     });
 }
+
+/// The interval of checking whether the token signs again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -32,6 +32,9 @@ pub fn text(report: &StatusReport) -> String {
     for complaint in &report.complaints {
         line(&mut out, format_args!("NOT HEALTHY: {complaint}"));
     }
+    for warning in section::<String>(report, "warnings") {
+        line(&mut out, format_args!("WARNING: {warning}"));
+    }
     show_surroundings(&mut out, report);
     show_channels(&mut out, report);
     let levels = section::<LevelReport>(report, "levels");

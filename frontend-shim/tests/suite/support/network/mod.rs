@@ -283,7 +283,11 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
     }
 
     pub async fn send(&mut self, message: ToFrontend) {
-        self.writer.write_frame(message.encode()).await.unwrap();
+        self.send_bytes(message.encode()).await;
+    }
+
+    pub async fn send_bytes(&mut self, bytes: Bytes) {
+        self.writer.write_frame(bytes).await.unwrap();
         self.writer.flush().await.unwrap();
     }
 

@@ -20,8 +20,8 @@ pub(super) enum Duty {
 pub(super) struct Rejection {
     msp_id: String,
     cause: Cause,
-    /// Do our block signatures fail to count? On type BFT they name the identity that the configuration holds, and
-    /// nobody checks their expiry.
+    /// Does it spoil the blocks of this node? On type BFT their signatures name the identity that the configuration
+    /// holds, and nobody checks their expiry.
     pub(super) spoils_blocks: bool,
 }
 
@@ -35,7 +35,10 @@ enum Cause {
     Unreadable(IdentityError),
     Invalid(InvalidIdentity),
     NoOrdererMsp,
+    /// It does not satisfy BlockValidation, for which one signature is enough.
+    NoSigner,
     NoWriter,
+    NoReader,
     /// With the end of the certificate, in seconds since 1970.
     Expired(i64),
 }
@@ -43,18 +46,19 @@ enum Cause {
 /// None if the identity is fit for this duty now.
 pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
     let signs_as_itself = config.consenters().iter().all(|consenter| consenter.identity.is_none());
-    let (cause, counts) = match config.msps().deserialise(ours.serialised()) {
+    let (cause, works) = match config.msps().deserialise(ours.serialised()) {
         Err(error) => (unknown(ours, config, error), false),
         Ok(identity) => {
             let cause = flaw(&identity, config, duty, signs_as_itself)?;
-            // Where several must sign, one signature does not show whether it helps.
-            let policy = config.block_policy().policy();
-            let may_count = policy.fewest_signers() != Some(1) || policy.is_satisfied_by(&[identity]);
-            let counts = matches!(cause, Cause::Expired(_)) || matches!(cause, Cause::NoWriter) && may_count;
-            (cause, counts)
+            let works = match cause {
+                // A policy may leave the signing to the others on purpose.
+                Cause::NoSigner => config.consenters().len() > 1,
+                _ => cause.is_of_valid_identity(),
+            };
+            (cause, works)
         }
     };
-    Some(Rejection { msp_id: ours.msp_id().to_owned(), cause, spoils_blocks: signs_as_itself && !counts })
+    Some(Rejection { msp_id: ours.msp_id().to_owned(), cause, spoils_blocks: signs_as_itself && !works })
 }
 
 fn unknown(ours: &SigningIdentity, config: &ChannelConfig, error: IdentityError) -> Cause {
@@ -74,14 +78,22 @@ fn flaw(identity: &Identity, config: &ChannelConfig, duty: Duty, signs_as_itself
     if let Err(invalid) = identity.validity() {
         return Some(Cause::Invalid(invalid));
     }
+    let alone = std::slice::from_ref(identity);
+    let fails = |path| config.bundle().policies().policy(path).is_some_and(|policy| !policy.is_satisfied_by(alone));
     if duty == Duty::Order {
         if signs_as_itself && !config.is_orderer_msp(identity.msp_id()) {
             return Some(Cause::NoOrdererMsp);
         }
-        let writers = config.bundle().policies().policy(WRITERS);
-        if writers.is_some_and(|writers| !writers.is_satisfied_by(std::slice::from_ref(identity))) {
+        // Where several must sign, one signature does not show whether it helps.
+        let policy = config.block_policy().policy();
+        if signs_as_itself && policy.fewest_signers() == Some(1) && !policy.is_satisfied_by(alone) {
+            return Some(Cause::NoSigner);
+        }
+        if fails(WRITERS) {
             return Some(Cause::NoWriter);
         }
+    } else if fails(READERS) {
+        return Some(Cause::NoReader);
     }
     let end = identity.certificate().not_after_unix_s();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -94,16 +106,28 @@ impl Rejection {
         matches!(self.cause, Cause::UnknownMsp(_) | Cause::Unreadable(_))
     }
 
-    /// Has the certificate expired? No configuration mends that.
-    pub(super) const fn is_expiry(&self) -> bool {
-        matches!(self.cause, Cause::Expired(_))
+    /// Is it a reason to refuse a join? A valid identity that lacks a right or has expired is none, unless it spoils
+    /// blocks. Nor is a follower's unknown authority: a later configuration may add it.
+    pub(super) fn bars_join(&self, duty: Duty) -> bool {
+        match duty {
+            Duty::Order => self.spoils_blocks || !self.cause.is_of_valid_identity(),
+            Duty::Follow => !self.is_stranger() && !self.cause.is_of_valid_identity(),
+        }
+    }
+}
+
+impl Cause {
+    const fn is_of_valid_identity(&self) -> bool {
+        matches!(self, Self::NoSigner | Self::NoWriter | Self::NoReader | Self::Expired(_))
     }
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = &self.msp_id;
-        f.write_str("the channel does not accept the identity of this node: ")?;
+        if !matches!(self.cause, Cause::Expired(_)) {
+            f.write_str("the channel does not accept the identity of this node: ")?;
+        }
         match &self.cause {
             Cause::OtherMsp(owner) => {
                 let quotes = if id.contains(['"', '\'']) { ", with the quotes as part of it" } else { "" };
@@ -130,15 +154,27 @@ impl fmt::Display for Rejection {
                 "its certificate does not satisfy {WRITERS}: put one with the orderers' organizational unit into \
                  {MSP_DIR}, or change the policy Writers of {id}"
             ),
+            Cause::NoSigner => write!(
+                f,
+                "its certificate does not satisfy BlockValidation, so its block signatures do not count: put one with \
+                 the orderers' organizational unit into {MSP_DIR}, or change that policy"
+            ),
+            Cause::NoReader => write!(
+                f,
+                "its certificate does not satisfy {READERS}: put one that does into {MSP_DIR}, or change the policy \
+                 Readers of {id}"
+            ),
             Cause::Expired(seconds) => write!(
                 f,
-                "its certificate expired at {}: put a renewed one into {MSP_DIR}",
+                "the signing certificate of this node expired at {}, so its config updates and requests for blocks are \
+                 refused wherever General.Authentication.NoExpirationChecks is off: put a renewed one into {MSP_DIR}",
                 prost_types::Timestamp { seconds: *seconds, nanos: 0 }
             ),
         }
     }
 }
 
+const READERS: &str = "/Channel/Readers";
 const WRITERS: &str = "/Channel/Writers";
 const MSP_ID: &str = "General.LocalMSPID (node.toml: msp.id)";
 const MSP_DIR: &str = "General.LocalMSPDir (node.toml: msp.dir)";

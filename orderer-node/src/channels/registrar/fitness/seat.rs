@@ -25,6 +25,13 @@ pub(super) struct TlsKeys {
     server_key: Option<Spki>,
 }
 
+impl Seat {
+    /// On type BFT it is a guess: a plain follower may share its organisation's TLS key with a consenter.
+    pub(in crate::channels::registrar) const fn is_certain(&self) -> bool {
+        self.0.identity.is_none()
+    }
+}
+
 impl TlsKeys {
     pub(super) fn new(client: TlsIdentity, server_key: Option<Bytes>) -> Self {
         Self { client_key: client.spki().ok(), client, server_key: server_key.map(Spki::from_der) }
@@ -88,16 +95,19 @@ fn is_key_of(key: &Option<Spki>, certificate: &Certificate) -> bool {
 impl fmt::Display for Seat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(consenter) = self;
-        let (key, setting) = match consenter.identity {
-            Some(_) => ("signing key", "General.LocalMSPDir (node.toml: msp.dir)"),
-            None => ("TLS server key", SERVER_CERTIFICATE),
-        };
+        let (id, address) = (consenter.id, consenter.address());
+        if self.is_certain() {
+            return write!(
+                f,
+                "the channel names this node as consenter {id} at {address}, but with another TLS server key, so it \
+                 only follows: correct {SERVER_CERTIFICATE}, or name the new certificate in a config update"
+            );
+        }
         write!(
             f,
-            "the channel names this node as consenter {} at {}, but with another {key}, so it only follows: correct \
-             {setting}, or name the new certificate in a config update",
-            consenter.id,
-            consenter.address()
+            "this node has the TLS key of consenter {id} at {address}, but another signing key, so it only follows: if \
+             it is meant to be that consenter, correct General.LocalMSPDir (node.toml: msp.dir), or name the new \
+             certificate in a config update"
         )
     }
 }
