@@ -35,6 +35,8 @@ use crate::admission::authentication::Moment;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Order, SubmitError};
 use crate::channels::{Channel, ChannelState, Channels, Outage};
+#[allow(deprecated)]
+pub use crate::deprecated::renamed::{Judged, judge_all};
 
 /// An identity that signs for this process, shared by its tasks.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
@@ -103,7 +105,7 @@ pub struct Rules<'a> {
 
 /// The result of validating an envelope.
 #[derive(Debug)]
-pub struct Judged {
+pub struct Validated {
     /// The channel that it names, if that is one of this process.
     pub channel: Option<Arc<Channel>>,
     /// The number of its type; `None` if it does not parse.
@@ -115,13 +117,13 @@ pub struct Judged {
 /// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
 /// milliseconds on a configuration update.
 #[must_use]
-pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
+pub fn validate_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Validated> {
     let mut validations: Vec<Validation> =
         envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
     Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
-    let judged = validations.into_iter().map(Validation::close).collect();
+    let validated = validations.into_iter().map(Validation::close).collect();
     report_disagreement();
-    judged
+    validated
 }
 
 /// Logs one error if the precomputed tables for frequent keys and the library have disagreed about a signature.
@@ -184,7 +186,7 @@ impl Validation {
         }
     }
 
-    fn close(self) -> Judged {
+    fn close(self) -> Validated {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
@@ -193,7 +195,7 @@ impl Validation {
             check_ready(&channel)?;
             Ok(Admitted { channel, what })
         };
-        Judged { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
+        Validated { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
     }
 }
 
