@@ -35,8 +35,6 @@ use crate::admission::authentication::Moment;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Order, SubmitError};
 use crate::channels::{Channel, ChannelState, Channels, Outage};
-#[allow(deprecated)]
-pub use crate::deprecated::renamed::{Judged, judge_all};
 
 /// An identity that signs for this process, shared by its tasks.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
@@ -105,7 +103,7 @@ pub struct Rules<'a> {
 
 /// The result of validating an envelope.
 #[derive(Debug)]
-pub struct Validated {
+pub struct Judged {
     /// The channel that it names, if that is one of this process.
     pub channel: Option<Arc<Channel>>,
     /// The number of its type; `None` if it does not parse.
@@ -117,13 +115,13 @@ pub struct Validated {
 /// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
 /// milliseconds on a configuration update.
 #[must_use]
-pub fn validate_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Validated> {
+pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
     let mut validations: Vec<Validation> =
         envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
     Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
-    let validated = validations.into_iter().map(Validation::close).collect();
+    let judged = validations.into_iter().map(Validation::close).collect();
     report_disagreement();
-    validated
+    judged
 }
 
 /// Logs one error if the precomputed tables for frequent keys and the library have disagreed about a signature.
@@ -186,7 +184,7 @@ impl Validation {
         }
     }
 
-    fn close(self) -> Validated {
+    fn close(self) -> Judged {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
@@ -195,7 +193,7 @@ impl Validation {
             check_ready(&channel)?;
             Ok(Admitted { channel, what })
         };
-        Validated { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
+        Judged { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
     }
 }
 

@@ -95,21 +95,3 @@ moved! {
     trusted_clients => replica_host::tls::trusted_clients,
     work_threads => replica_host::work_pool::threads,
 }
-
-/// Old names that their own modules export.
-pub(crate) mod renamed {
-    /// The old name of [`crate::admission::Validated`].
-    #[deprecated(since = "0.2.0", note = "use `Validated`")]
-    pub type Judged = crate::admission::Validated;
-
-    /// The old name of [`crate::admission::validate_all`].
-    #[deprecated(since = "0.2.0", note = "use `validate_all`")]
-    #[must_use]
-    pub fn judge_all(
-        channels: &crate::channels::Channels,
-        envelopes: Vec<bytes::Bytes>,
-        rules: crate::admission::Rules<'_>,
-    ) -> Vec<Judged> {
-        crate::admission::validate_all(channels, envelopes, rules)
-    }
-}

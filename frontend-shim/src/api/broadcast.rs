@@ -40,7 +40,7 @@ use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Refusal, Signer, Validated};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
@@ -180,8 +180,8 @@ impl BroadcastHandler {
                     Validation::Deferred(result) => result.await,
                 }
             };
-            let refused = |refusal| Validated { channel: None, header_type: None, verdict: Err(refusal) };
-            let Validated { channel, header_type, verdict } = match timeout_at(deadline, finishing).await {
+            let refused = |refusal| Judged { channel: None, header_type: None, verdict: Err(refusal) };
+            let Judged { channel, header_type, verdict } = match timeout_at(deadline, finishing).await {
                 Ok(Some(result)) => result,
                 Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
                 Err(_) => refused(SubmitError::Overloaded.into()),

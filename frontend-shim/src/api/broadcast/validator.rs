@@ -8,7 +8,7 @@ use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Rules, Signer, Validated, validate_all};
+use crate::admission::{Judged, Rules, Signer, judge_all};
 use crate::channels::Channels;
 
 /// What the threads of a pool validate envelopes with.
@@ -22,9 +22,9 @@ pub(super) struct Validator {
 
 /// The result for one envelope of a batch.
 pub(super) enum Validation {
-    Done(Validated),
+    Done(Judged),
     /// It is a config update. Gives `None` if its validation panicked.
-    Deferred(BoxFuture<'static, Option<Validated>>),
+    Deferred(BoxFuture<'static, Option<Judged>>),
 }
 
 impl Validator {
@@ -32,7 +32,7 @@ impl Validator {
     pub(super) fn validate(&self, envelopes: Vec<Bytes>) -> Vec<Validation> {
         // Without a signer, a config update is refused as soon as its type is known.
         let results = self.validate_with(envelopes.clone(), None);
-        let finish = |(result, bytes): (Validated, Bytes)| match &self.signer {
+        let finish = |(result, bytes): (Judged, Bytes)| match &self.signer {
             Some((signer, pool)) if result.header_type == Some(HeaderType::ConfigUpdate.into()) => {
                 self.defer(bytes, signer.clone(), pool)
             }
@@ -51,8 +51,7 @@ impl Validator {
         }
     }
 
-    fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<Validated> {
-        Stage::Admission
-            .within(|| validate_all(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
+    fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<Judged> {
+        Stage::Admission.within(|| judge_all(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
     }
 }
