@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use crate::channels::participation::ChannelStatus;
-use crate::operations::status::token::TokenReport;
 use crate::operations::status::{GroupReport, OrderingReport};
+use frontend_shim::process::status::TokenReport;
 
 /// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

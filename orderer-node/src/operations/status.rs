@@ -11,7 +11,6 @@ mod levels;
 mod node_report;
 mod ordering;
 mod text;
-pub(crate) mod token;
 
 use std::sync::Arc;
 
@@ -55,7 +54,7 @@ impl NodeStatus {
         let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
         let mut client_side = StatusReport::of(&self.channels, &self.counters);
         if let Some(key) = self.registrar.hosting().identity().key().token() {
-            token::TokenReport::add_to(&mut client_side, key);
+            frontend_shim::process::status::TokenReport::add_to(&mut client_side, key);
         }
         let warnings = self.registrar.warnings();
         if !warnings.is_empty() {
