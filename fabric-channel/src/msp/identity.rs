@@ -110,11 +110,11 @@ impl Identity {
         &self.0.units
     }
 
-    /// Has it the role of an orderer, or no role at all, as in an MSP without NodeOUs?
+    /// Has it the role of an orderer? None if it has no role at all, as in an MSP without NodeOUs.
     #[must_use]
-    pub fn may_be_orderer(&self) -> bool {
+    pub fn is_orderer(&self) -> Option<bool> {
         let roles = self.roles();
-        roles.orderer || !(roles.client || roles.peer || roles.admin)
+        (roles.orderer || roles.client || roles.peer || roles.admin).then_some(roles.orderer)
     }
 
     pub(crate) fn roles(&self) -> Roles {

@@ -63,6 +63,9 @@ fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
 /// The request may name another TLS certificate than the channel does, or none. The MSP's name is compared first, which
 /// spares the validation of most readers' certificates.
 fn is_of_orderer(creator: &Bytes, config: &ChannelConfig) -> bool {
-    SerializedIdentity::decode(creator.clone()).is_ok_and(|named| config.is_orderer_msp(&named.mspid))
-        && config.msps().deserialise(creator).is_ok_and(|identity| identity.may_be_orderer())
+    let Ok(SerializedIdentity { mspid, .. }) = SerializedIdentity::decode(creator.clone()) else { return false };
+    // Without roles, a peer of the same organisation looks like an orderer, and peers must go elsewhere.
+    let has_peers = config.bundle().application().is_some_and(|it| it.organizations.values().any(|id| *id == mspid));
+    config.is_orderer_msp(&mspid)
+        && config.msps().deserialise(creator).is_ok_and(|identity| identity.is_orderer().unwrap_or(!has_peers))
 }
