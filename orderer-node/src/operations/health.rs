@@ -7,12 +7,12 @@
 
 use std::collections::BTreeSet;
 
+use frontend_shim::process::status::TokenReport;
 use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use crate::channels::participation::ChannelStatus;
 use crate::operations::status::{GroupReport, OrderingReport};
-use frontend_shim::process::status::TokenReport;
 
 /// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
-use fabric_proto::common::{Block, ChannelHeader, Header, Payload, SignatureHeader, Status};
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::{Block, ChannelHeader, ConfigEnvelope, Header, Payload, SignatureHeader, Status};
+use fabric_proto::msp::{FabricMspConfig, MspConfig};
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
 use frontend_shim::api::deliver::{ClientConnection, TlsBinding};
@@ -325,6 +327,40 @@ async fn an_outage_ends_no_request_of_an_orderer() {
     let mut of_orderer = Reader::open(&client).await;
     of_orderer.send(signed(&chain::orderer(), request_header(CHANNEL), &seek("1", "1").encode_to_vec()));
     assert_eq!(of_orderer.rest(PATIENCE).await, (vec![1], Said::Status(Status::Success)));
+}
+
+#[tokio::test]
+async fn without_roles_an_outage_ends_the_requests_of_an_organisation_that_also_has_peers() {
+    for (has_peers, status) in [(false, Status::Success), (true, Status::ServiceUnavailable)] {
+        let server = server(5);
+        server.channel.install_config(without_roles_of_orderers(has_peers));
+        server.channel.set_outage(frontend_shim::channels::Outage::CutOff, true);
+        let mut reader = Reader::open(&server.tcp_client().await).await;
+        reader.send(signed(&chain::orderer(), request_header(CHANNEL), &seek("1", "1").encode_to_vec()));
+        assert_eq!(reader.rest(PATIENCE).await.1, Said::Status(status), "has peers: {has_peers}");
+    }
+}
+
+/// The first configuration, with no NodeOUs in the orderers' MSP.
+fn without_roles_of_orderers(has_peers: bool) -> ChannelConfig {
+    let block = Block::decode(chain::real(0)).unwrap();
+    let envelope = fabric_proto::Envelope::decode(block.entries()[0].clone()).unwrap();
+    let mut config = ConfigEnvelope::decode(envelope.data().clone()).unwrap().config.unwrap();
+    let groups = &mut config.channel_group.as_mut().unwrap().groups;
+    let organization = groups.get_mut("Orderer").unwrap().groups.values_mut().next().unwrap();
+    let value = &mut organization.values.get_mut("MSP").unwrap().value;
+    let mut outer = MspConfig::decode(value.clone()).unwrap();
+    let mut msp = FabricMspConfig::decode(outer.config.clone()).unwrap();
+    msp.fabric_node_ous = None;
+    msp.admins = vec![chain::orderer().certificate().to_pem().into()];
+    outer.config = msp.encode_to_vec().into();
+    *value = outer.encode_to_vec().into();
+    if has_peers {
+        let mut peers = organization.clone();
+        peers.values.retain(|key, _| key == "MSP");
+        groups.get_mut("Application").unwrap().groups.insert("Peers".into(), peers);
+    }
+    ChannelConfig::from_config(CHANNEL, &config).unwrap()
 }
 
 /// Streams whose clients read nothing, on connections that take nothing, with windows that would take everything.
