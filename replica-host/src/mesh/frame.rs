@@ -128,7 +128,10 @@ impl MeshFrame {
                 let group = GroupId(reader.array()?);
                 Self::Introduce { group, credential: Credential::decode(&mut reader)? }
             }
-            BINDING => Self::Binding(VoteBinding::decode(&mut reader)?),
+            BINDING => match VoteBinding::decode(&mut reader)? {
+                long if long.is_long() => return Err(CodecError::Count(long.signature.len() as u64).into()),
+                binding => Self::Binding(binding),
+            },
             LONG_BINDING => return Ok(Self::Binding(VoteBinding::decode(&mut reader)?)),
             PING => Self::Ping,
             PONG => Self::Pong,
@@ -202,6 +205,17 @@ mod tests {
     use crate::net::framing::{FRAME_BYTES_MAX, FrameReader};
 
     const GROUP: GroupId = GroupId([7; 32]);
+
+    #[test]
+    fn a_long_binding_travels_only_as_a_notice() {
+        let long = VoteBinding { signature: vec![1; VoteBinding::SHORT_SIGNATURE_BYTES_MAX + 1].into(), ..binding() };
+        let mut writer = Writer::default();
+        long.encode(&mut writer);
+        let payload = writer.finish();
+        assert!(MeshFrame::decode(Frame { kind: BINDING, payload: payload.clone() }).is_err());
+        let notice = MeshFrame::decode(Frame { kind: LONG_BINDING, payload });
+        assert!(matches!(notice, Ok(MeshFrame::Binding(decoded)) if decoded == long));
+    }
 
     fn binding() -> VoteBinding {
         let signature = Bytes::from_static(b"signature");
