@@ -60,7 +60,8 @@ pub fn orderer() -> SigningIdentity {
     identity("ordererOrganizations/orderer.example.com/orderers/o1.orderer.example.com", "OrdererMSP")
 }
 
-fn identity(member: &str, msp_id: &str) -> SigningIdentity {
+/// The identity whose folder has this path in the test network.
+pub fn identity(member: &str, msp_id: &str) -> SigningIdentity {
     let crypto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integration/tests/data/crypto");
     LocalMsp::load(&crypto.join(member).join("msp"), msp_id).unwrap().identity().clone()
 }
