@@ -25,6 +25,9 @@ use crate::keys::{BindError, VoteBinding, VotePublicKey};
 pub(crate) struct VoteKeyStore {
     folder: PathBuf,
     keyring: Arc<VoteKeys>,
+    /// The valid bindings that the file held at the start. They are written again in that form, because a replica
+    /// signs its own anew at each start, and a start that fails must leave the file as it was.
+    found: Vec<VoteBinding>,
     /// How many bindings the file holds. A keyring never loses one.
     stored: AtomicUsize,
     writing: Mutex<()>,
@@ -34,15 +37,16 @@ impl VoteKeyStore {
     /// Gives the keyring what is kept in the folder of its group.
     pub(crate) fn open(group: &Path, keyring: Arc<VoteKeys>) -> Result<Self, DiskError> {
         let folder = group.join(FOLDER);
+        let mut found = Vec::new();
         for binding in read(&folder)? {
             match keyring.bind(&binding) {
-                Ok(()) | Err(BindError::Conflict(_)) => {}
+                Ok(()) | Err(BindError::Conflict(_)) => found.push(binding),
                 Err(error) => tracing::warn!(folder = %folder.display(), %error, "a stored vote key is damaged"),
             }
         }
         // Written at once in every run: what was read may not have reached the disk, and the replica's own binding
         // must be there for the next start even if no other member is ever heard.
-        let store = Self { folder, keyring, stored: AtomicUsize::new(0), writing: Mutex::default() };
+        let store = Self { folder, keyring, found, stored: AtomicUsize::new(0), writing: Mutex::default() };
         store.write().map(|()| store)
     }
 
@@ -65,7 +69,10 @@ impl VoteKeyStore {
             return Ok(());
         }
         let (bindings, mut writer) = (self.keyring.bindings(), Writer::with_capacity(1024));
-        bindings.iter().for_each(|binding| binding.encode(&mut writer));
+        for binding in &bindings {
+            let is_same = |it: &&VoteBinding| (it.replica, it.vote_key) == (binding.replica, binding.vote_key);
+            self.found.iter().find(is_same).unwrap_or(binding).encode(&mut writer);
+        }
         DirDisk::open(&self.folder)?.replace(FILE, NEW, &writer.finish())?;
         self.stored.store(bindings.len(), Ordering::Release);
         Ok(())
