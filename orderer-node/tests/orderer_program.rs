@@ -95,7 +95,9 @@ fn it_serves_from_file_and_environment_until_it_is_told_to_stop() {
     );
 
     tell(&node, Signal::SIGUSR1);
-    assert!(lines.next().unwrap().contains("Received signal: 10 (SIGUSR1)"));
+    // Another task logs when the certificates expire, before or after the line above.
+    let answer = lines.find(|line| !line.contains("certificate will expire on")).unwrap();
+    assert!(answer.contains("Received signal: 10 (SIGUSR1)"), "{answer}");
     tell(&node, Signal::SIGTERM);
     seen.extend(lines);
     assert!(node.wait().unwrap().success(), "{seen:#?}");

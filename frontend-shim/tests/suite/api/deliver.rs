@@ -352,7 +352,7 @@ fn without_roles_of_orderers(has_peers: bool) -> ChannelConfig {
     let mut outer = MspConfig::decode(value.clone()).unwrap();
     let mut msp = FabricMspConfig::decode(outer.config.clone()).unwrap();
     msp.fabric_node_ous = None;
-    let admin = "ordererOrganizations/orderer.example.com/users/Admin@orderer.example.com";
+    let admin = "ordererOrganizations/orderer.example.com/orderers/o2.orderer.example.com";
     msp.admins = vec![chain::identity(admin, "OrdererMSP").certificate().to_pem().into()];
     outer.config = msp.encode_to_vec().into();
     *value = outer.encode_to_vec().into();

@@ -12,6 +12,7 @@ use frontend_shim::standalone::Standalone;
 use frontend_shim::status;
 use integration::material::Cutting;
 use integration::network::{Network, temporary_folder};
+use integration::site::wait_until;
 use orderer_node::client::Seek;
 use prost::Message as _;
 
@@ -20,6 +21,9 @@ use super::{ORDERER, encoded_block, fixture};
 async fn serve_and_call(settings: Settings, envelope: Bytes, seek: Bytes) -> anyhow::Result<DeliverResponse> {
     let status_socket = settings.status_socket.clone().unwrap();
     let running = Standalone::start(settings).await?;
+    // In every release, a frontend answers 503 until enough nodes have told it that the channel is open.
+    let is_open = async || Ok(status::fetch(&status_socket).await?.channels[0].state == "open");
+    wait_until("the channel is open at the frontend", is_open).await?;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", running.addresses()[0]))?;
     let mut client = AtomicBroadcastClient::new(endpoint.connect().await?);
     let mut answers = client.broadcast(futures::stream::iter([envelope])).await?;
