@@ -6,8 +6,10 @@ use std::time::Duration;
 use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
-use fabric_proto::common::{Block, ChannelHeader, ConfigEnvelope, Header, Payload, SignatureHeader, Status};
-use fabric_proto::msp::{FabricMspConfig, MspConfig};
+use fabric_proto::common::{
+    Block, ChannelHeader, ConfigEnvelope, Header, Payload, SignatureHeader, SignaturePolicyEnvelope, Status,
+};
+use fabric_proto::msp::{FabricMspConfig, MspConfig, MspRole};
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
 use frontend_shim::api::deliver::{ClientConnection, TlsBinding};
@@ -356,6 +358,12 @@ fn without_roles_of_orderers(has_peers: bool) -> ChannelConfig {
     msp.admins = vec![chain::identity(admin, "OrdererMSP").certificate().to_pem().into()];
     outer.config = msp.encode_to_vec().into();
     *value = outer.encode_to_vec().into();
+    // Its own Readers policy asks for roles. Without them, every member reads.
+    let readers = organization.policies.get_mut("Readers").unwrap().policy.as_mut().unwrap();
+    let mut rule = SignaturePolicyEnvelope::decode(readers.value.clone()).unwrap();
+    let member = MspRole { msp_identifier: "OrdererMSP".into(), ..Default::default() };
+    rule.identities[0].principal = member.encode_to_vec().into();
+    readers.value = rule.encode_to_vec().into();
     if has_peers {
         let mut peers = organization.clone();
         peers.values.retain(|key, _| key == "MSP");
