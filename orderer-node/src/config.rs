@@ -52,7 +52,7 @@ pub struct Resolved {
     pub mesh_client_identity: Option<CertificateFiles>,
     /// The local MSP folder and its MSP ID.
     pub msp: LocalMspFiles,
-    /// The PKCS#11 token that holds the signing key. With one, `msp.keystore` is not used.
+    /// The PKCS#11 token that holds the signing key. With one, `msp.keystore` need not exist.
     pub token: Option<TokenSettings>,
     /// Ledgers, checkpoints and, without `journal_dir`, journals live below this folder.
     pub data_dir: PathBuf,

@@ -56,6 +56,14 @@ pub enum Cause {
     Failed(String),
 }
 
+impl Cause {
+    /// May a later attempt succeed, without a restart or a change to the token's content?
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        !matches!(self, Self::Pin(_) | Self::Secrets(_) | Self::NotKept { .. })
+    }
+}
+
 /// The library's own text is a paragraph of the standard; the names of the function and the code say more.
 impl From<cryptoki::error::Error> for Cause {
     fn from(error: cryptoki::error::Error) -> Self {

@@ -137,15 +137,20 @@ async fn an_update_comes_into_force_and_judges_what_comes_after_it() {
     assert!(info.starts_with(start), "{info}");
 }
 
+/// Submits two updates for one configuration, and waits until both are in force.
+async fn race_two_updates(server: &Server, sequencer: &Sequencer) {
+    let config = server.channel.config();
+    sequencer.hold();
+    taken(server, update(&config, "BatchTimeout", &timeout("7s"))).await;
+    taken(server, update(&config, "BatchSize", &size(7))).await;
+    sequencer.release();
+    sequence(&server.channel, 2).await;
+}
+
 #[tokio::test]
 async fn of_two_updates_that_race_the_second_is_wrapped_again() {
     let (server, sequencer) = world().await;
-    let config = server.channel.config();
-    sequencer.hold();
-    taken(&server, update(&config, "BatchTimeout", &timeout("7s"))).await;
-    taken(&server, update(&config, "BatchSize", &size(7))).await;
-    sequencer.release();
-    sequence(&server.channel, 2).await;
+    race_two_updates(&server, &sequencer).await;
     let config = server.channel.config();
     assert_eq!((config.batch_timeout().as_secs(), config.batch_size().max_message_count), (7, 7));
     let (seen, left_out) = (sequencer.seen(), sequencer.left_out());
@@ -313,12 +318,7 @@ impl EnvelopeSigner for Token {
 async fn an_update_that_was_overtaken_outlasts_a_failure_of_the_token() {
     let (mut server, sequencer) = world().await;
     server.serve_by(Arc::clone(&sequencer) as _, Some(Arc::new(Token { failing: Some(2), ..Token::default() })));
-    let config = server.channel.config();
-    sequencer.hold();
-    taken(&server, update(&config, "BatchTimeout", &timeout("7s"))).await;
-    taken(&server, update(&config, "BatchSize", &size(7))).await;
-    sequencer.release();
-    sequence(&server.channel, 2).await;
+    race_two_updates(&server, &sequencer).await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
-use frontend_shim::identity::token::{Cause, TokenError};
+use frontend_shim::identity::token::TokenError;
 use mod_smart::GroupId;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -216,7 +216,7 @@ impl Inner {
 /// Is this a failure of the token that may pass without a restart?
 pub(super) fn is_transient(error: &anyhow::Error) -> bool {
     let mut of_token = error.chain().filter_map(|cause| cause.downcast_ref::<TokenError>());
-    of_token.any(|error| !matches!(error.cause, Cause::Secrets(_) | Cause::NotKept { .. } | Cause::Pin(_)))
+    of_token.any(|error| error.cause.is_transient())
 }
 
 impl Joining {

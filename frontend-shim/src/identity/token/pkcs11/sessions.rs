@@ -88,9 +88,8 @@ impl Sessions {
             }
             result
         };
-        let is_lost = |cause: &Cause| !matches!(cause, Cause::Pin(_) | Cause::Secrets(_) | Cause::NotKept { .. });
         match attempt() {
-            Err(cause) if is_lost(&cause) => attempt().inspect_err(|_| self.initialise_again()),
+            Err(cause) if cause.is_transient() => attempt().inspect_err(|_| self.initialise_again()),
             result => result,
         }
     }
