@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | 1 | those of the first release | 2 |
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
+//! | 3 | those of level 2, with a compact state and journal | 4 |
 
 use bytes::Bytes;
 use fabric_channel::PublicKey;
@@ -23,8 +24,10 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// From this level on a group garbage-collects old channels.
     pub const FORGETTING: Self = Self(2);
+    /// From this level on the state and the journal have compact formats.
+    pub const COMPACT: Self = Self(3);
     /// The highest level that this release can execute.
-    pub const HIGHEST: Self = Self::FORGETTING;
+    pub const HIGHEST: Self = Self::COMPACT;
 
     /// The highest known level that `f + 1` members report or exceed, so that one of them is correct.
     pub fn vouched(view: &View, said: impl Fn(ReplicaId) -> Self) -> Self {

@@ -55,7 +55,9 @@ impl std::fmt::Display for LevelReport {
             Some(format!("node {} ({why})", member.id))
         };
         let lacking: Vec<_> = self.members.iter().filter_map(lacks).collect();
-        if self.level < self.highest && !lacking.is_empty() {
+        // A group that has been raised waits for nothing until some operator wants more.
+        let is_wanted = self.level == 1 || self.members.iter().any(|member| member.consented > Some(self.level));
+        if self.level < self.highest && is_wanted && !lacking.is_empty() {
             write!(f, "; level {} waits for {}", self.level + 1, lacking.join(", "))?;
         }
         let mut differing = self.members.iter().filter_map(|member| Some((member.id, member.differs.as_ref()?)));
