@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p fabric-channel` prints p50 and p90 of single checks. Verification alone is measured in turns with
 //! each check, so that a busy machine slows both alike. The promise: whoever is known costs one verification and at
-//! most a few microseconds.
+//! most a few microseconds. A process remembers valid signatures, so each measurement gets new ones.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "a benchmark looks at the clock")]
@@ -34,45 +34,41 @@ fn main() {
     writers("/Channel/Writers, known creator", &config, &vec![&known; CHECKS]);
     let strangers: Vec<Member> = (0..CHECKS as u64).map(|at| organization.member("client", 1000 + at)).collect();
     writers("/Channel/Writers, unknown creator", &config, &strangers.iter().collect::<Vec<_>>());
-    block_validation("BlockValidation, 3 creators", &config, &signatures(&consenters, false), &consenters[0]);
-    block_validation("BlockValidation, 3 consenter ids", &config, &signatures(&consenters, true), &consenters[0]);
+    block_validation("BlockValidation, 3 creators", &config, &consenters, false);
+    block_validation("BlockValidation, 3 consenter ids", &config, &consenters, true);
 }
 
 /// One envelope of each creator against the policy of writers.
 fn writers(name: &str, config: &ChannelConfig, creators: &[&Member]) {
     let message = [7; MESSAGE_BYTES];
     let mut times = Times::default();
-    // The first is the one that everybody has to be known by.
-    for (at, creator) in creators.iter().enumerate() {
-        let signature = creator.sign(&message);
+    for creator in creators {
+        let (signature, another) = (creator.sign(&message), creator.sign(&message));
         let signed = [SignedData { data: &message, identity: &creator.creator, signature: &signature }];
         let check = || {
             let policy = config.bundle().policies().policy("/Channel/Writers").unwrap();
             policy.is_satisfied_by(&config.msps().distinct_signers(&signed))
         };
-        if at == 0 {
-            assert!(check());
-        }
         times.check(check);
         // Now everybody is known: the key is parsed, and what is left is the verification.
         let identity = config.msps().deserialise(&creator.creator).unwrap();
-        times.verification(|| identity.verify(&message, &signature).is_ok());
+        times.verification(|| identity.verify(&message, &another).is_ok());
     }
     times.print(name, 1);
 }
 
 /// A block with as many signatures as the policy needs.
-fn block_validation(name: &str, config: &ChannelConfig, signatures: &[MetadataSignature], one: &Member) {
+fn block_validation(name: &str, config: &ChannelConfig, consenters: &[Member], by_identifier: bool) {
     let verifier = BlockVerifier::new(config);
-    let metadata = metadata(signatures);
+    let one = &consenters[0];
     let identity = config.msps().deserialise(&one.creator).unwrap();
     let (message, mut times) = ([7; MESSAGE_BYTES], Times::default());
-    let signature = one.sign(&message);
     for _ in 0..CHECKS {
+        let (metadata, signature) = (metadata(&signatures(consenters, by_identifier)), one.sign(&message));
         times.check(|| verifier.verify_signatures(&header(), &metadata).is_ok());
         times.verification(|| identity.verify(&message, &signature).is_ok());
     }
-    times.print(name, signatures.len() as u32);
+    times.print(name, QUORUM as u32);
 }
 
 fn signatures(consenters: &[Member], by_identifier: bool) -> Vec<MetadataSignature> {

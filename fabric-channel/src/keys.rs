@@ -2,7 +2,8 @@
 //!
 //! `public_key` is the entry point. `algorithm` reads algorithm identifiers; `p224_key` and `rsa_key` fill gaps of the
 //! library (aws-lc-rs). `prepared_key` verifies P-256 signatures with precomputed tables, `table_cache` decides which
-//! keys get one, and `cross_check` compares the results with the library's.
+//! keys get one, and `cross_check` compares the results with the library's. `valid_signatures` saves verifying a
+//! signature twice.
 
 pub(crate) mod algorithm;
 pub(crate) mod cross_check;
@@ -11,3 +12,4 @@ pub(crate) mod prepared_key;
 pub(crate) mod public_key;
 pub(crate) mod rsa_key;
 pub(crate) mod table_cache;
+pub(crate) mod valid_signatures;

@@ -23,6 +23,9 @@ pub const KNOWN_IDENTITY_BYTES_MAX: usize = 16 << 10;
 /// P-256 keys for which a process keeps a table of multiples, 148 KiB each.
 pub const PREPARED_KEYS_MAX: usize = 256;
 
+/// Valid signatures that a process remembers, in 1.1 MiB.
+pub const VALID_SIGNATURES_MAX: usize = 32_768;
+
 /// Signatures in one batch verification. Larger batches are no cheaper.
 pub const SIGNATURES_TOGETHER_MAX: usize = 64;
 

@@ -54,6 +54,12 @@ pub struct EcdsaSignature<'a> {
 }
 
 impl<'a> EcdsaSignature<'a> {
+    /// The signature with these big-endian integers. `None` if one is zero.
+    pub fn new(r: &'a [u8], s: &'a [u8]) -> Option<Self> {
+        let positive = |octets: &'a [u8]| Some(&octets[octets.iter().position(|octet| *octet != 0)?..]);
+        Some(Self { r: positive(r)?, s: positive(s)? })
+    }
+
     /// Reads `SEQUENCE { r INTEGER, s INTEGER }` as Fabric does: ignores elements after `s` and bytes after the
     /// sequence. `None` if it is malformed or an integer is not positive.
     pub fn parse_lenient(der: &'a [u8]) -> Option<Self> {

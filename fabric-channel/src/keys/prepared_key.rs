@@ -58,8 +58,6 @@ pub(crate) struct PendingSignature {
     r: Scalar,
     s: Scalar,
     e: Scalar,
-    /// None until it is verified.
-    is_good: Option<bool>,
 }
 
 impl PendingSignature {
@@ -72,15 +70,12 @@ impl PendingSignature {
             octets.reverse();
         }
         let scalar = |octets| Scalar::decode(octets).filter(|scalar| scalar.iszero() == 0);
-        Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e), is_good: None })
+        Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e) })
     }
 
-    /// Verifies the signature, unless that is done.
-    pub(crate) fn verify(mut self) -> bool {
-        if self.is_good.is_none() {
-            verify_all(&mut [&mut self]);
-        }
-        self.is_good == Some(true)
+    /// Verifies the signature alone.
+    pub(crate) fn verify(&self) -> bool {
+        verify_all(&[self]) == [true]
     }
 
     /// True if `r` is the x coordinate of this sum modulo the order. The order is slightly below the prime, so x may be
@@ -93,10 +88,10 @@ impl PendingSignature {
 }
 
 /// Verifies signatures as a batch that shares its inversions. Needs 5 KiB of memory per signature.
-pub(crate) fn verify_all(batch: &mut [&mut PendingSignature]) {
+pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<bool> {
     let mut s_inverses: Vec<Scalar> = batch.iter().map(|pending| pending.s).collect();
     Scalar::batch_invert(&mut s_inverses);
-    let summands = |(pending, s_inverse): (&&mut PendingSignature, Scalar)| {
+    let summands = |(pending, s_inverse): (&&PendingSignature, Scalar)| {
         let factor = |scalar: Scalar| limbs(&(scalar * s_inverse).encode32());
         let mut summands = Vec::with_capacity(2 * multiples::ROWS);
         summands.extend(BASE_POINT.summands(factor(pending.e)));
@@ -105,9 +100,7 @@ pub(crate) fn verify_all(batch: &mut [&mut PendingSignature]) {
     };
     let mut sums: Vec<Vec<Point>> = batch.iter().zip(s_inverses).map(summands).collect();
     point::add_neighbours(&mut sums);
-    for (pending, points) in batch.iter_mut().zip(sums) {
-        pending.is_good = Some(pending.agrees_with(&points.into_iter().collect()));
-    }
+    batch.iter().zip(sums).map(|(pending, points)| pending.agrees_with(&points.into_iter().collect())).collect()
 }
 
 /// Little-endian octets to little-endian limbs.
@@ -174,7 +167,7 @@ mod tests {
         let expected = library.verify_digest_sig(&digest, &encoded).is_ok();
         let pending = EcdsaSignature::parse_lenient(&encoded)
             .and_then(|signature| PendingSignature::new(Arc::new(PreparedKey::new(key)), &digest, &signature));
-        let is_good = pending.is_some_and(PendingSignature::verify);
+        let is_good = pending.is_some_and(|pending| pending.verify());
         assert_eq!(is_good, expected, "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");
         is_good
     }
@@ -255,7 +248,7 @@ mod tests {
         let pending = |key: &Arc<PreparedKey>, [r, s, e]: [Scalar; 3]| {
             let least_first = |scalar: Scalar| scalar.to_repr().into_iter().rev().collect::<Vec<u8>>();
             let [r, s, e] = [r, s, e].map(|scalar| super::Scalar::decode(&least_first(scalar)).unwrap());
-            PendingSignature { key: key.clone(), r, s, e, is_good: None }
+            PendingSignature { key: key.clone(), r, s, e }
         };
         let prepared = |secret: Scalar| {
             let key = ProjectivePoint::GENERATOR * secret;
@@ -277,8 +270,7 @@ mod tests {
             batch.push(pending(&key, [r, s, if is_good { e } else { other }]));
             expected.push(is_good);
         }
-        verify_all(&mut batch.iter_mut().collect::<Vec<_>>());
-        assert_eq!(batch.into_iter().map(PendingSignature::verify).collect::<Vec<_>>(), expected);
+        assert_eq!(verify_all(&batch.iter().collect::<Vec<_>>()), expected);
     }
 
     /// x is compared modulo the order. Fewer than one signature in 2^128 has a larger one, so they are made here.

@@ -8,6 +8,7 @@ mod fabric_signature;
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
 use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
@@ -28,6 +29,8 @@ pub struct PublicKey(Arc<Parts>);
 struct Parts {
     algorithm: KeyAlgorithm,
     spki_der: Bytes,
+    /// Stands for the key in the cache of valid signatures.
+    spki_digest: Digest,
     /// The key in the library's format: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
     key_octets: Bytes,
     /// Parsed for Fabric signatures; absent for kinds of keys that make none.
@@ -69,7 +72,8 @@ impl PublicKey {
             _ => None,
         };
         let spki_der = Bytes::copy_from_slice(spki);
-        Ok(Self(Arc::new(Parts { algorithm, spki_der, key_octets, fabric_key, p224, p256 })))
+        let spki_digest = digest::digest(&digest::SHA256, spki);
+        Ok(Self(Arc::new(Parts { algorithm, spki_der, spki_digest, key_octets, fabric_key, p224, p256 })))
     }
 
     /// The algorithm of the key, with its curve for ECDSA.

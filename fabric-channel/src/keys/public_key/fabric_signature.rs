@@ -4,8 +4,9 @@
 //! Ed25519 signs the message itself. See docs/fabric-contract.md#signing and
 //! docs/fabric-contract.md#identity-validation, step 7.
 
+use std::mem;
+
 use aws_lc_rs::digest::{self, Digest};
-use aws_lc_rs::signature::ParsedPublicKey;
 use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
@@ -13,7 +14,7 @@ use super::PublicKey;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::cross_check::TABLES;
 use crate::keys::prepared_key::{self, PendingSignature};
-use crate::keys::table_cache::FrequentKey;
+use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
 
 /// The hash over which the members of an MSP make ECDSA signatures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,59 +53,105 @@ impl PublicKey {
         self.verify_over(SigningHash::Sha256, message, signature)
     }
 
-    /// As [`Self::verify`], with the hash of the signer's MSP, which Ed25519 ignores. Uses only the library: replicas
-    /// must reach the same verdict, and tables depend on what a process has verified before.
+    /// As [`Self::verify`], with the hash of the signer's MSP, which Ed25519 ignores. Trusts only the library:
+    /// replicas must reach the same verdict, and tables depend on what a process has verified before.
     pub(crate) fn verify_over(
         &self,
         hash: SigningHash,
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), SignatureError> {
-        self.verification(hash, message, signature, None)?.verdict()
+        let claim = Claim::new(self, hash, message, signature)?;
+        good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Library) || claim.verify_by_library())
     }
 
     /// Starts a verification. If the key has a table, the costly part is deferred so that it can be batched.
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
-        let frequent = self.0.p256.as_ref();
-        self.verification(hash, message, signature, frequent).unwrap_or_else(|error| Verification::Done(Err(error)))
+        match Claim::new(self, hash, message, signature) {
+            Err(error) => Verification::Done(Err(error)),
+            Ok(claim) if is_known_here(&claim.fingerprint) => Verification::Done(Ok(())),
+            Ok(claim) => match claim.defer() {
+                Some(deferred) => Verification::Pending(Box::new(deferred)),
+                None => Verification::Done(good_or_wrong(claim.verify_by_library())),
+            },
+        }
     }
 
-    fn verification(
-        &self,
-        hash: SigningHash,
-        message: &[u8],
-        signature: &[u8],
-        frequent: Option<&FrequentKey>,
-    ) -> Result<Verification, SignatureError> {
-        let key = self.0.fabric_key.as_ref().ok_or(SignatureError::Unsupported);
-        let KeyAlgorithm::Ecdsa(curve) = self.0.algorithm else {
-            return Ok(Verification::Done(good_or_wrong(key?.verify_sig(message, signature).is_ok())));
-        };
-        let parsed = EcdsaSignature::parse_lenient(signature).ok_or(SignatureError::Malformed)?;
-        if !parsed.is_low_s(curve) {
-            return Err(SignatureError::HighS);
+    /// The library's verdict on an ECDSA signature.
+    fn has_signed_digest(&self, digest: &Digest, signature: &EcdsaSignature<'_>) -> bool {
+        match (&self.0.p224, &self.0.fabric_key) {
+            (Some(key), _) => key.verifies(digest.as_ref(), signature),
+            (None, key) => key.as_ref().is_some_and(|key| key.verify_digest_sig(digest, &signature.encode()).is_ok()),
         }
-        let digest = match hash {
-            SigningHash::Sha256 => digest::digest(&digest::SHA256, message),
+    }
+}
+
+/// A well-formed signature with its key and message. Only the curve arithmetic can still refuse it.
+struct Claim<'a> {
+    key: &'a PublicKey,
+    message: &'a [u8],
+    digest: Digest,
+    signature: &'a [u8],
+    /// None for Ed25519.
+    ecdsa: Option<EcdsaSignature<'a>>,
+    fingerprint: Fingerprint,
+}
+
+impl<'a> Claim<'a> {
+    fn new(
+        key: &'a PublicKey,
+        hash: SigningHash,
+        message: &'a [u8],
+        signature: &'a [u8],
+    ) -> Result<Self, SignatureError> {
+        let (ecdsa, digest) = match key.0.algorithm {
+            KeyAlgorithm::Rsa => return Err(SignatureError::Unsupported),
+            // This digest serves only the fingerprint.
+            KeyAlgorithm::Ed25519 => (None, digest::digest(&digest::SHA256, message)),
+            KeyAlgorithm::Ecdsa(curve) => {
+                let parsed = EcdsaSignature::parse_lenient(signature).ok_or(SignatureError::Malformed)?;
+                if !parsed.is_low_s(curve) {
+                    return Err(SignatureError::HighS);
+                }
+                (Some(parsed), hash.digest(message).ok_or(SignatureError::Unsupported)?)
+            }
+        };
+        let fingerprint = Fingerprint::new(&key.0.spki_digest, &digest, signature);
+        Ok(Self { key, message, digest, signature, ecdsa, fingerprint })
+    }
+
+    /// Verifies the signature, and remembers it if it is valid.
+    fn verify_by_library(&self) -> bool {
+        let is_good = match (&self.ecdsa, &self.key.0.fabric_key) {
+            (Some(signature), _) => self.key.has_signed_digest(&self.digest, signature),
+            (None, key) => key.as_ref().is_some_and(|key| key.verify_sig(self.message, self.signature).is_ok()),
+        };
+        if is_good {
+            VALID.insert(&self.fingerprint, Witness::Library);
+        }
+        is_good
+    }
+
+    /// None unless the key has a table.
+    fn defer(&self) -> Option<Deferred> {
+        let signature = self.ecdsa.as_ref()?;
+        let pending = PendingSignature::new(self.key.0.p256.as_ref()?.prepared()?, &self.digest, signature)?;
+        let Self { digest, fingerprint, .. } = *self;
+        Some(Deferred { pending, fingerprint, key: self.key.clone(), digest, signature: signature.padded()? })
+    }
+}
+
+impl SigningHash {
+    fn digest(self, message: &[u8]) -> Option<Digest> {
+        match self {
+            Self::Sha256 => Some(digest::digest(&digest::SHA256, message)),
             // The library supports these curves with SHA-2 only. ECDSA does not depend on which function made a digest,
             // so this one is imported as SHA-256, which has the same length.
-            SigningHash::Sha3 => {
-                Digest::import_less_safe(digest::digest(&digest::SHA3_256, message).as_ref(), &digest::SHA256)
-                    .map_err(|_| SignatureError::Unsupported)?
+            Self::Sha3 => {
+                Digest::import_less_safe(digest::digest(&digest::SHA3_256, message).as_ref(), &digest::SHA256).ok()
             }
-            SigningHash::Unknown => return Err(SignatureError::Unsupported),
-        };
-        if let Some(key) = &self.0.p224 {
-            return Ok(Verification::Done(good_or_wrong(key.verifies(digest.as_ref(), &parsed))));
+            Self::Unknown => None,
         }
-        let key = key?;
-        let pending =
-            frequent.and_then(FrequentKey::prepared).and_then(|table| PendingSignature::new(table, &digest, &parsed));
-        let check = LibraryCheck { key: self.clone(), digest, signature: parsed.encode() };
-        Ok(match pending {
-            Some(pending) => Verification::Pending(pending, Box::new(check)),
-            None => Verification::Done(good_or_wrong(check.verify(key))),
-        })
     }
 }
 
@@ -113,43 +160,69 @@ impl PublicKey {
 pub(crate) enum Verification {
     Done(Result<(), SignatureError>),
     /// The curve arithmetic is still to be done.
-    Pending(PendingSignature, Box<LibraryCheck>),
+    Pending(Box<Deferred>),
 }
 
-/// The inputs with which the library cross-checks a signature.
+/// A signature that waits for the tables, with the inputs from which the library cross-checks it.
 #[derive(Debug)]
-pub(crate) struct LibraryCheck {
+pub(crate) struct Deferred {
+    pending: PendingSignature,
+    fingerprint: Fingerprint,
     key: PublicKey,
     digest: Digest,
-    signature: Vec<u8>,
+    signature: ([u8; 32], [u8; 32]),
 }
 
-impl LibraryCheck {
-    fn verify(&self, key: &ParsedPublicKey) -> bool {
-        key.verify_digest_sig(&self.digest, &self.signature).is_ok()
+impl Deferred {
+    /// The final verdict, given that of the tables. Remembers a valid signature.
+    fn conclude(&self, by_tables: bool) -> bool {
+        let is_good = TABLES.confirm(by_tables, || {
+            let (r, s) = &self.signature;
+            EcdsaSignature::new(r, s).is_some_and(|signature| self.key.has_signed_digest(&self.digest, &signature))
+        });
+        if is_good {
+            VALID.insert(&self.fingerprint, Witness::Tables);
+        }
+        is_good
     }
 }
 
 impl Verification {
-    /// Verifies all pending signatures as one batch.
+    /// Verifies all pending signatures as one batch, and equal ones once.
     pub(crate) fn finish_all<'a>(verifications: impl Iterator<Item = &'a mut Self>) {
-        let batch = verifications.filter_map(|verification| match verification {
-            Self::Done(_) => None,
-            Self::Pending(pending, _) => Some(pending),
-        });
-        prepared_key::verify_all(&mut batch.collect::<Vec<_>>());
+        let mut distinct: Vec<Box<Deferred>> = Vec::new();
+        let mut waiting: Vec<(&mut Self, usize)> = Vec::new();
+        for verification in verifications {
+            match mem::replace(verification, Self::Done(Err(SignatureError::Wrong))) {
+                done @ Self::Done(_) => *verification = done,
+                // Another thread may have verified a copy in the meantime.
+                Self::Pending(deferred) if is_known_here(&deferred.fingerprint) => *verification = Self::Done(Ok(())),
+                Self::Pending(deferred) => {
+                    let equal = distinct.iter().position(|other| other.fingerprint == deferred.fingerprint);
+                    waiting.push((verification, equal.unwrap_or(distinct.len())));
+                    distinct.extend(equal.is_none().then_some(deferred));
+                }
+            }
+        }
+        let by_tables = prepared_key::verify_all(&distinct.iter().map(|one| &one.pending).collect::<Vec<_>>());
+        let verdicts: Vec<bool> = distinct.iter().zip(by_tables).map(|(one, is_good)| one.conclude(is_good)).collect();
+        for (verification, at) in waiting {
+            *verification = Self::Done(good_or_wrong(verdicts[at]));
+        }
     }
 
     /// The verdict; verifies the signature first if it is still pending.
     pub(crate) fn verdict(self) -> Result<(), SignatureError> {
         match self {
             Self::Done(verdict) => verdict,
-            Self::Pending(pending, check) => {
-                let by_library = || check.key.0.fabric_key.as_ref().is_some_and(|key| check.verify(key));
-                good_or_wrong(TABLES.confirm(pending.verify(), by_library))
-            }
+            Self::Pending(one) => good_or_wrong(is_known_here(&one.fingerprint) || one.conclude(one.pending.verify())),
         }
     }
+}
+
+/// True if the signature is known to be valid, for a decision that is local to this process.
+fn is_known_here(fingerprint: &Fingerprint) -> bool {
+    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Tables } else { Witness::Library })
 }
 
 fn good_or_wrong(is_good: bool) -> Result<(), SignatureError> {
@@ -186,5 +259,55 @@ mod tests {
             }
         }
         assert_eq!(crate::table_disagreements(), 0);
+    }
+
+    /// A key that has its table, and a function that signs with it.
+    fn frequent_key(name: &str) -> (PublicKey, impl Fn(&[u8]) -> Vec<u8>) {
+        let pair = SigningKey::from_slice(digest::digest(&digest::SHA256, name.as_bytes()).as_ref()).unwrap();
+        let key = PublicKey::from_spki(pair.verifying_key().to_public_key_der().unwrap().as_bytes()).unwrap();
+        while key.0.p256.as_ref().unwrap().prepared().is_none() {}
+        (key, move |message: &[u8]| {
+            let signature: Signature = pair.sign_prehash(digest::digest(&digest::SHA256, message).as_ref()).unwrap();
+            signature.normalize_s().to_der().as_bytes().to_vec()
+        })
+    }
+
+    #[test]
+    fn a_copy_is_not_verified_again_and_vouches_for_nothing_else() {
+        let ((key, sign), (other_key, other_sign)) = (frequent_key("copies"), frequent_key("not copies"));
+        let (signature, hash) = (sign(b"message"), SigningHash::Sha256);
+        let (first, overtaken) = [(); 2].map(|()| key.begin_verifying(hash, b"message", &signature)).into();
+        assert!(matches!((&first, &overtaken), (Verification::Pending(_), Verification::Pending(_))));
+        assert_eq!((first.verdict(), overtaken.verdict()), (Ok(()), Ok(())));
+        assert!(matches!(key.begin_verifying(hash, b"message", &signature), Verification::Done(Ok(()))));
+        let fingerprint = Claim::new(&key, hash, b"message", &signature).unwrap().fingerprint;
+        assert!(!VALID.contains(&fingerprint, Witness::Library), "replicas do not rely on the tables");
+        assert_eq!(key.verify(b"message", &signature), Ok(()));
+        assert!(VALID.contains(&fingerprint, Witness::Library));
+        for (key, hash, message, signature) in [
+            (&other_key, hash, b"message", &signature),
+            (&key, SigningHash::Sha3, b"message", &signature),
+            (&key, hash, b"massage", &signature),
+            (&key, hash, b"message", &other_sign(b"message")),
+        ] {
+            for _ in 0..2 {
+                assert_eq!(key.begin_verifying(hash, message, signature).verdict(), Err(SignatureError::Wrong));
+                assert_eq!(key.verify_over(hash, message, signature), Err(SignatureError::Wrong));
+            }
+        }
+    }
+
+    #[test]
+    fn equal_signatures_in_a_batch_share_their_own_verdict() {
+        let (key, sign) = frequent_key("batch");
+        let signed = [b"a", b"x", b"a", b"b", b"x", b"b", b"y", b"c"];
+        let sent = [b"a", b"a", b"a", b"b", b"a", b"b", b"c", b"c"];
+        let begin = |at: usize| key.begin_verifying(SigningHash::Sha256, sent[at], &sign(signed[at]));
+        let mut batch: Vec<Verification> = (0..sent.len()).map(begin).collect();
+        batch.insert(0, Verification::Done(Err(SignatureError::HighS)));
+        Verification::finish_all(batch.iter_mut());
+        let mut verdicts = batch.into_iter().map(Verification::verdict);
+        assert_eq!(verdicts.next(), Some(Err(SignatureError::HighS)));
+        assert!(verdicts.eq((0..sent.len()).map(|at| good_or_wrong(signed[at] == sent[at]))));
     }
 }
