@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
 use integration::client::{occurrences, one_chain};
-use integration::loadgen::{self, Cli, Command, LoadgenArgs, Report};
+use integration::loadgen::{self, Cli, Command, LoadgenArgs, Report, Submit};
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use orderer_node::dev::{ClientEntry, NodeEntry};
@@ -70,6 +70,21 @@ async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontend
     assert_both_channels(&signed);
     let one = run(&format!("--network {} --channel {SECOND} --warmup 0 -n 50", file.display())).await;
     assert_eq!((one.channels.len(), one.counts.delivered_in_window), (1, 50), "{one}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateways_need_a_quorum_or_any_one_orderer() {
+    let mut network = Network::start(&Cutting::default()).await.unwrap();
+    let report = load(&network, "--submit all --peers 2 --warmup 0 -n 300").await;
+    assert_eq!((report.conditions.submit, report.conditions.streams), (Some(Submit::All), 2));
+    assert_eq!((report.counts.acknowledged, report.counts.delivered), (300, 300), "{report}");
+
+    network.kill(4).unwrap();
+    for submit in ["all", "one"] {
+        let report = load(&network, &format!("--submit {submit} --rate 500 --warmup 0 -n 100")).await;
+        assert_eq!((report.counts.acknowledged, report.counts.delivered), (100, 100), "{report}");
+        assert!(report.to_string().contains(&format!("submit           {submit}: ")), "{report}");
+    }
 }
 
 /// The load is spread evenly.

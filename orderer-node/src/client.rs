@@ -4,11 +4,13 @@
 //!
 //! - [`EnvelopeFactory`] signs envelopes as a client of the channel.
 //! - [`BroadcastClient`] keeps many envelopes in flight on one stream.
+//! - [`Caller`] opens a stream for each envelope, as a peer's gateway does.
 //! - [`DeliverClient`] yields blocks.
 //! - [`LatencyRecorder`] matches submitted envelopes with delivered ones.
 //! - [`OpenLoop`] sends envelopes at a fixed rate, regardless of earlier ones. Latency counts from the due time.
 
 mod broadcast;
+mod call;
 mod connection;
 mod deliver;
 mod envelopes;
@@ -19,6 +21,7 @@ mod open_loop;
 mod seek;
 
 pub use broadcast::{Answer, BroadcastClient, Pending};
+pub use call::{Call, Caller, CallerDriver};
 pub use connection::{ClientError, Connection, Endpoint};
 pub use deliver::DeliverClient;
 pub use envelopes::EnvelopeFactory;

@@ -4,10 +4,11 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use fabric_proto::ChannelId;
 use input_files::value;
 use orderer_node::client::OUTSTANDING_MAX;
+use serde::{Deserialize, Serialize};
 
 use super::metrics::timeline::Event;
 use super::mix::Mix;
@@ -152,12 +153,18 @@ pub struct LoadgenArgs {
         value_parser = clap::value_parser!(u32).range(1..=RATE_MAX)
     )]
     pub rates: Vec<u32>,
-    /// Closed loop: so many envelopes of each stream sent and not delivered [default: 50; with --opaque 2000]
+    /// Closed loop: so many envelopes of each stream or peer sent and not delivered [default: 50; with --opaque 2000]
     #[arg(long, value_name = "N", value_parser = parse_outstanding)]
     pub outstanding: Option<NonZeroUsize>,
     /// Broadcast streams to each frontend, each on a connection of its own
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_streams)]
     pub streams: NonZeroUsize,
+    /// Send as the gateways of peers do, with new Broadcast streams for each envelope [default: long-lived streams]
+    #[arg(long, value_name = "all|one", conflicts_with_all = ["opaque", "mix", "streams"])]
+    pub submit: Option<Submit>,
+    /// With --submit: so many gateways, each with one connection to each orderer [default: 4]
+    #[arg(long, value_name = "N", requires = "submit", value_parser = parse_streams)]
+    pub peers: Option<NonZeroUsize>,
     /// Which frontends to send to: all, or the first N [default: all]; with --opaque how many to be [default: 1]
     #[arg(long, value_name = "all|N")]
     pub frontends: Option<Frontends>,
@@ -180,6 +187,16 @@ pub struct LoadgenArgs {
     /// Also write the time line to a file, as CSV
     #[arg(long, value_name = "FILE")]
     pub csv: Option<PathBuf>,
+}
+
+/// To which orderers a gateway sends an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Submit {
+    /// To every orderer, done when a quorum has accepted it: Fabric v3 on a BFT channel
+    All,
+    /// To one orderer picked at random, and to another if that fails: Fabric v2.5, and v3 on a Raft channel
+    One,
 }
 
 /// A process by a name of the caller's choice.
@@ -340,6 +357,9 @@ mod tests {
             "--network n --opaque 40 --mix signed=100",
             "--network n --mix signed=100 --unsigned",
             "--network n --from f --size 5",
+            "--network n --submit all --opaque 40",
+            "--network n --submit all --mix signed=100",
+            "--network n --submit one --streams 2",
             "--network n --rates 5,6 --rate 5",
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), ErrorKind::ArgumentConflict, "{line}");
@@ -350,6 +370,7 @@ mod tests {
             "--unix s --msp m --mspid O",
             "--opaque 40",
             "--network n --ramp 5",
+            "--network n --peers 5",
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), ErrorKind::MissingRequiredArgument, "{line}");
         }

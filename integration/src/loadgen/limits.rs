@@ -65,3 +65,9 @@ pub(crate) const CAUGHT_UP_AFTER: Duration = Duration::from_millis(500);
 
 /// Envelopes that `loadgen sign` signs before it writes them.
 pub(crate) const SIGNED_AT_ONCE: u64 = 10_000;
+
+/// How long a gateway waits for an orderer: the default of `peer.gateway.broadcastTimeout`.
+pub(crate) const BROADCAST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Unanswered calls of one gateway at one orderer. Further ones fail at once.
+pub(crate) const CALLS_OPEN_MAX: u64 = 16_384;

@@ -16,8 +16,11 @@
 //!   delivered within the window.
 //! - The time line covers the whole load, from before the warm-up to the end.
 //!
-//! Nothing is sent twice unless the mix asks for it: refused envelopes are counted, and a stream that ends is reopened
-//! for other envelopes. So a duplicate in the chain is the orderer's fault.
+//! With `--submit` the senders are gateways of peers, which open new streams for each envelope. It is *acknowledged*
+//! when the gateway would answer its client. In closed loop each gateway has the places of one stream.
+//!
+//! Otherwise nothing is sent twice unless the mix asks for it: refused envelopes are counted, and a stream that ends is
+//! reopened for other envelopes. So a duplicate in the chain is the orderer's fault.
 
 mod args;
 mod chain;
@@ -36,7 +39,7 @@ mod sign;
 mod streams;
 mod target;
 
-pub use args::{Cli, Command, Frontends, LoadgenArgs, NamedProcess, ReportArgs, SignArgs};
+pub use args::{Cli, Command, Frontends, LoadgenArgs, NamedProcess, ReportArgs, SignArgs, Submit};
 pub use command::{run, run_all};
 pub use metrics::percentiles::{LatencyPoint, Percentiles};
 pub use metrics::sampler::ProcessShare;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use orderer_node::client::STREAM_OUTSTANDING_MAX;
 
-use super::args::{Frontends, LoadgenArgs};
+use super::args::{Frontends, LoadgenArgs, Submit};
 use super::metrics::timeline::Event;
 use super::mix::Mix;
 
@@ -64,6 +64,13 @@ pub(crate) enum Content {
     },
 }
 
+/// Senders that open new streams for each envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Gateways {
+    pub(crate) submit: Submit,
+    pub(crate) peers: usize,
+}
+
 /// What the arguments mean, apart from whom they are about.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
@@ -78,6 +85,8 @@ pub(crate) struct Plan {
     pub(crate) warmup: Duration,
     /// Broadcast streams to each frontend.
     pub(crate) streams_per_frontend: usize,
+    /// What sends instead of those streams.
+    pub(crate) gateways: Option<Gateways>,
     /// Which frontends are sent to.
     pub(crate) frontends: Frontends,
     /// Deliver streams of each channel.
@@ -140,6 +149,9 @@ impl LoadgenArgs {
             extent,
             warmup: Duration::from_secs(self.warmup),
             streams_per_frontend: self.streams.get(),
+            gateways: self
+                .submit
+                .map(|submit| Gateways { submit, peers: self.peers.map_or(PEERS_USUAL, NonZeroUsize::get) }),
             frontends: self.frontends.unwrap_or(if is_direct { ONE_FRONTEND } else { Frontends::All }),
             receivers: self.receivers.unwrap_or(if is_direct { 0 } else { 1 }),
             tick: Duration::from_millis(self.tick_ms),
@@ -187,6 +199,8 @@ const ONE_FRONTEND: Frontends = Frontends::First(NonZeroUsize::MIN);
 const OUTSTANDING_USUAL: NonZeroUsize = NonZeroUsize::new(50).expect("not zero");
 /// Twenty blocks of 100: enough that a frontend of this process never waits for the nodes.
 const OUTSTANDING_DIRECT_USUAL: NonZeroUsize = NonZeroUsize::new(2000).expect("not zero");
+/// As many senders as four orderers have long-lived streams, so that a closed loop holds as many envelopes.
+const PEERS_USUAL: usize = 4;
 const SECONDS_USUAL: u64 = 10;
 
 #[cfg(test)]
@@ -209,6 +223,7 @@ mod tests {
             extent: Extent::For(Duration::from_secs(10)),
             warmup: Duration::from_secs(1),
             streams_per_frontend: 1,
+            gateways: None,
             frontends: Frontends::All,
             receivers: 1,
             tick: Duration::from_secs(1),
@@ -242,6 +257,7 @@ mod tests {
             extent: Extent::Count(7),
             warmup: Duration::ZERO,
             streams_per_frontend: 2,
+            gateways: None,
             frontends: ONE_FRONTEND,
             receivers: 3,
             tick: Duration::from_millis(100),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::args::Submit;
 use super::metrics::percentiles::{LatencyPoint, Percentiles};
 use super::metrics::stages::ProcessStages;
 use super::metrics::timeline::{Event, Tick};
@@ -100,8 +101,11 @@ pub struct Conditions {
     /// Of them, inside the load generator.
     #[serde(default)]
     pub frontends_inside: usize,
-    /// Broadcast streams over all of them.
+    /// Broadcast streams over all of them; with `submit`, gateways.
     pub streams: usize,
+    /// To whom gateways send each envelope, on new streams; none for long-lived streams.
+    #[serde(default)]
+    pub submit: Option<Submit>,
     /// Deliver streams of each channel.
     pub receivers: usize,
     /// Open or closed loop, in words.

@@ -359,6 +359,7 @@ mod tests {
             extent,
             warmup: Duration::from_secs(seconds),
             streams_per_frontend: 1,
+            gateways: None,
             frontends: Frontends::All,
             receivers: 1,
             tick: Duration::from_secs(1),

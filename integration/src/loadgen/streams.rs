@@ -4,7 +4,9 @@
 pub(crate) mod direct;
 pub(crate) mod direct_lane;
 pub(crate) mod dues;
+pub(crate) mod gateway;
 pub(crate) mod lane;
+mod link;
 pub(crate) mod pacer;
 pub(crate) mod quota;
 pub(crate) mod receiver;

@@ -138,6 +138,23 @@ impl Endpoint {
             .map_err(|error| failed(innermost(&error)))?;
         Ok(Connection { name: self.name.as_str().into(), channel })
     }
+
+    /// Opens the bare byte stream, within five seconds.
+    pub(super) async fn dial(&self) -> Result<Box<dyn ByteStream>, ClientError> {
+        let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.way.clone().connect()).await;
+        let dialled = dialled.map_err(|_| failed(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())))?;
+        dialled.map(TokioIo::into_inner).map_err(|error| failed(innermost(&error)))
+    }
+
+    /// The scheme and authority of requests.
+    pub(super) fn origin(&self) -> String {
+        match &self.way {
+            Way::Tls { address, .. } => format!("https://{address}"),
+            Way::Tcp { address } => format!("http://{address}"),
+            Way::Unix { .. } => "http://localhost".to_owned(),
+        }
+    }
 }
 
 impl Connection {
@@ -207,10 +224,10 @@ impl Service<Uri> for Connector {
     }
 }
 
-trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for IO {}
 
 /// Large enough that a block of usual size arrives without waiting for flow-control credit.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{ChannelRates, Conditions, Counts, ProcessCost, Report};
+use crate::loadgen::args::Submit;
 use crate::loadgen::metrics::percentiles::Percentiles;
 use crate::loadgen::metrics::stages::mean;
 use crate::loadgen::mix::Mix;
@@ -121,8 +122,14 @@ impl fmt::Display for Conditions {
             line(f, "window alpha", &instances.to_string())?;
         }
         let place = if self.frontends_inside > 0 { "frontends inside the load generator" } else { "frontends" };
-        let ways = format!("{} streams to {} {place}, {} receivers", self.streams, self.frontends, self.receivers);
-        line(f, "load", &format!("{}; {ways}", self.pace))
+        let senders = if self.submit.is_some() { "peers" } else { "streams" };
+        let ways = format!("{} {senders} to {} {place}, {} receivers", self.streams, self.frontends, self.receivers);
+        line(f, "load", &format!("{}; {ways}", self.pace))?;
+        match self.submit {
+            Some(Submit::All) => line(f, "submit", "all: a new stream for each envelope at each orderer"),
+            Some(Submit::One) => line(f, "submit", "one: a new stream for each envelope at a random orderer"),
+            None => Ok(()),
+        }
     }
 }
 

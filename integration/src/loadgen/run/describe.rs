@@ -14,9 +14,10 @@ impl Load {
     pub(super) fn conditions(&self) -> Conditions {
         let Self { plan, target, cutting, way, .. } = self;
         let background = target.background.clone();
+        let sender = if plan.gateways.is_some() { "peer" } else { "stream" };
         let (pace, rate_per_s, outstanding_per_stream) = match plan.pace {
             Pace::ClosedLoop { outstanding_per_stream: places } => (
-                format!("closed loop, {places} envelopes of each stream sent and not delivered"),
+                format!("closed loop, {places} envelopes of each {sender} sent and not delivered"),
                 None,
                 Some(places.get()),
             ),
@@ -51,6 +52,7 @@ impl Load {
             frontends: way.frontends(),
             frontends_inside: if is_direct { way.frontends() } else { 0 },
             streams: way.stream_count(plan),
+            submit: plan.gateways.map(|gateways| gateways.submit),
             receivers: plan.receivers,
             pace,
             rate_per_s,

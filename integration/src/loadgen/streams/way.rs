@@ -10,6 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::direct::{DirectFrontend, DirectFrontends};
 use super::direct_lane::DirectLane;
 use super::dues::Dues;
+use super::gateway::Gateway;
 use super::lane::Lane;
 use super::pacer::{self, Schedule};
 use super::receiver::{Receiver, Role, Task};
@@ -19,7 +20,7 @@ use crate::loadgen::chain::Chain;
 use crate::loadgen::envelopes::stock::Maker;
 use crate::loadgen::limits::{STRAYS_DUE_MAX, STREAM_DUE_MAX};
 use crate::loadgen::metrics::matching::{ChannelIndex, LaneIndex};
-use crate::loadgen::plan::{Pace, Plan};
+use crate::loadgen::plan::{Gateways, Pace, Plan};
 
 /// Where the load goes in and comes out.
 pub(crate) enum Way {
@@ -53,7 +54,10 @@ impl Way {
 
     /// How many of them carry what is measured.
     pub(crate) const fn stream_count(&self, plan: &Plan) -> usize {
-        self.frontends() * plan.streams_per_frontend
+        match plan.gateways {
+            Some(Gateways { peers, .. }) => peers,
+            None => self.frontends() * plan.streams_per_frontend,
+        }
     }
 
     const fn stray_count(&self) -> usize {
@@ -76,8 +80,14 @@ impl Way {
             }
         };
         let mut lanes = Lanes::new();
-        match self {
-            Self::Broadcast { frontends, strays } => {
+        match (self, plan.gateways) {
+            (Self::Broadcast { frontends, .. }, Some(Gateways { submit, peers })) => {
+                for index in (0..peers).map(LaneIndex) {
+                    let gateway = Gateway { index, submit, orderers: frontends.clone(), shared: Arc::clone(shared) };
+                    lanes.push(AbortOnDropHandle::new(tokio::spawn(gateway.run(dues()))));
+                }
+            }
+            (Self::Broadcast { frontends, strays }, None) => {
                 let strays = start_strays(frontends, strays, streams, shared, &mut lanes);
                 for index in 0..streams {
                     let frontend = index % frontends.len();
@@ -92,7 +102,7 @@ impl Way {
                     lanes.push(AbortOnDropHandle::new(tokio::spawn(lane.run())));
                 }
             }
-            Self::Direct(direct) => {
+            (Self::Direct(direct), _) => {
                 for index in 0..streams {
                     let frontend = &direct.frontends[index % direct.frontends.len()];
                     let lane = DirectLane {
