@@ -103,7 +103,7 @@ pub struct Status {
     pub delivered: InstanceId,
     /// Whether the sender holds the PROPOSE of the next instance.
     pub is_proposed: bool,
-    /// Whether the sender has the SYNC of its regency.
+    /// Whether the sender has the SYNC of its regency. A leader that has resigned says no.
     pub is_synced: bool,
     /// The highest regency it asks the others to enter.
     pub wants: Regency,

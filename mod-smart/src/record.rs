@@ -25,7 +25,8 @@ pub enum Record {
     Certified(WriteCertificate),
     /// A decision: its proof and the digests of its requests, whose bodies are earlier in the journal.
     Decided(Decided),
-    /// The highest regency this replica asked the others to enter.
+    /// The regency that this replica asks the others to enter; the last record counts. A leader also writes it as its
+    /// resignation, without asking.
     Stopped(Regency),
     /// The regency that this replica entered, before its SYNC. The replica no longer votes in earlier ones.
     Entered(Regency),

@@ -2,12 +2,13 @@
 //!
 //! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is
 //! total: no event fails, blocks or panics. This file holds event dispatch and delivery. `replica/` holds the parts,
-//! and one file for each sub-protocol: ordering, leader timeout, synchronization, retransmission, hand-over, catch-up,
-//! checkpoints, state transfer, crash recovery, readmission after a disk loss.
+//! and one file for each sub-protocol: ordering, early proposals, leader timeout, synchronization, retransmission,
+//! hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
 mod catch_up;
 mod checkpoints;
 mod dropped;
+mod early_proposals;
 mod hand_over;
 mod history;
 mod instance;
@@ -62,6 +63,7 @@ pub struct Replica {
     fetching: repair::Fetching,
     leader_timeout: leader_timeout::LeaderTimeout,
     pipeline: pipeline::Pipeline,
+    early_proposals: early_proposals::EarlyProposals,
     checkpoints: checkpoints::Checkpoints,
     transfer: transfer::Transfer,
     readmission: readmission::Readmission,
@@ -104,6 +106,7 @@ impl Replica {
             fetching: repair::Fetching::default(),
             leader_timeout: leader_timeout::LeaderTimeout::default(),
             pipeline: pipeline::Pipeline::default(),
+            early_proposals: early_proposals::EarlyProposals::default(),
             checkpoints: checkpoints::Checkpoints::default(),
             transfer: transfer::Transfer::default(),
             readmission: readmission::Readmission::default(),
@@ -416,7 +419,7 @@ impl Replica {
             regency: self.regencies.current,
             delivered: self.delivered,
             is_proposed: open.is_some_and(|instance| instance.proposal(self.epoch()).is_some()),
-            is_synced: self.regencies.is_synced(),
+            is_synced: self.regencies.is_synced() && !self.has_resigned(),
             wants: self.regencies.wants(self.me),
             is_silent: self.is_silent(),
             accept_time: self.leader_timeout.accept_time(),

@@ -5,7 +5,7 @@
 //!         clients --------^  ^------------ its own events -----------|
 //! ```
 //! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
-//! getting its own votes.
+//! getting its own votes. Early proposals go from the replica task straight to the mesh.
 
 pub mod actions;
 mod checkpointing;
@@ -35,7 +35,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use bytes::Bytes;
 use mod_smart::own_votes::Retreat;
-use mod_smart::{Event, InstanceId, Limits, ReplicaId, View};
+use mod_smart::{Event, InstanceId, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
 use self::checkpointing::Checkpointing;
@@ -184,7 +184,9 @@ pub async fn start<A: Application>(
     tokio::spawn(Stage::Perform.follow(perform(performer, application, inputs, faults.clone())));
 
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
-    let outbox = Outbox { batches, orphans: orphan_sender, vote_guard };
+    let links = mesh.clone();
+    let send_early = move |message: Message| links.send_others(&message.encode());
+    let outbox = Outbox { send_early, batches, orphans: orphan_sender, vote_guard };
     let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 

@@ -168,12 +168,14 @@ impl Summary {
             ),
             format!(
                 "per seed: {:.1} checkpoints, {:.2} state transfers ({:.2} chunks), {:.1} restarts, {:.2} torn journals, \
-                 {:.2} readmissions, {:.1} messages refused, {:.1} misbehaviours reported, {:.0} messages lost, {:.0} repeated",
+                 {:.2} proposals forgotten, {:.2} readmissions, {:.1} messages refused, {:.1} misbehaviours reported, \
+                 {:.0} messages lost, {:.0} repeated",
                 mean(counts.checkpoints),
                 mean(counts.transfers),
                 mean(counts.chunks),
                 mean(counts.restarts),
                 mean(counts.torn),
+                mean(counts.proposals_lost),
                 mean(counts.readmitted),
                 mean(counts.rejected),
                 mean(counts.reports),

@@ -46,6 +46,8 @@ pub struct Counts {
     pub readmitted: u64,
     /// Processes that started again.
     pub restarts: u64,
+    /// Restarts of a leader whose journal lacked a proposal that it had sent.
+    pub proposals_lost: u64,
     /// Journals that ended in a torn write.
     pub torn: u64,
     /// Disks that lost what they had reported to be synced.
@@ -163,6 +165,7 @@ impl AddAssign<&Self> for Counts {
         self.retractions += other.retractions;
         self.readmitted += other.readmitted;
         self.restarts += other.restarts;
+        self.proposals_lost += other.proposals_lost;
         self.torn += other.torn;
         self.syncs_lost += other.syncs_lost;
         self.rejected += other.rejected;

@@ -205,7 +205,8 @@ impl Replica {
         self.checkpoints.mark(instance);
         let mut records = vec![Record::Mark(instance)];
         records.extend(self.readmission.record());
-        let (asked, wanted) = (self.regencies.highest_asked(), self.regencies.wants(self.me));
+        let wanted = self.journalled_stop();
+        let asked = self.regencies.highest_asked().max(wanted);
         records.extend((asked > Regency(0)).then_some(Record::Stopped(asked)));
         records.extend((wanted < asked).then_some(Record::Stopped(wanted)));
         records.extend((!self.regencies.is_synced()).then_some(Record::Entered(self.regencies.current)));

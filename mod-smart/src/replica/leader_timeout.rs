@@ -44,6 +44,8 @@ pub enum StopReason {
     Shown,
     /// The leader handed over to another replica.
     HandedOver,
+    /// The leader restarted and may have forgotten proposals.
+    Resigned,
 }
 
 impl std::fmt::Display for StopReason {
@@ -56,6 +58,7 @@ impl std::fmt::Display for StopReason {
             Self::Readmission => "a replica that lost its disk is readmitted",
             Self::Shown => "a later regency had begun",
             Self::HandedOver => "the leader handed over",
+            Self::Resigned => "the leader restarted and resigned",
         })
     }
 }

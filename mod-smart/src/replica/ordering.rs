@@ -20,7 +20,7 @@ impl Replica {
     /// SYNC binds, or pending requests, or an empty batch if a later instance is bound.
     pub(super) fn propose(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.pipeline.waits_until = None;
-        if self.leader() != self.me || !self.is_voting() {
+        if self.leader() != self.me || !self.is_voting() || self.has_resigned() {
             return;
         }
         let (epoch, open) = (self.epoch(), self.delivered.0 + 1..=self.delivered.0 + self.limits.instances_open_max);
@@ -51,10 +51,11 @@ impl Replica {
                 return;
             }
             self.on_proposed(now, id);
+            self.prepare_resignation(id, actions);
             let propose = Propose { instance: id, epoch, requests };
             actions.push(Action::Persist(Record::Proposed(propose.clone())));
             self.take_proposal(now, propose.clone(), actions);
-            actions.push(Action::Send(Recipients::Others, Message::Propose(propose)));
+            self.send_proposal(propose, actions);
         }
     }
 
@@ -158,6 +159,7 @@ impl Replica {
     /// Counts a vote (Alg. 6 lines 6 to 14). Its signature is already verified. Votes of earlier regencies are ignored.
     pub(super) fn on_vote(&mut self, now: Time, vote: SignedVote, actions: &mut Vec<Action>) -> Handled {
         let id = vote.vote.instance;
+        self.confirm_resignation(vote);
         drop_if(vote.vote.kind == VoteKind::Write && !self.view.has_writes(), DropReason::Invalid)?;
         drop_if(id <= self.delivered, DropReason::Delivered)?;
         drop_if(vote.vote.epoch < self.epoch(), DropReason::StaleRegency)?;
@@ -237,7 +239,7 @@ impl Replica {
     }
 
     /// Processes the leader's own proposal as a follower would. It skips the network, because the proposal is durable
-    /// before any resulting message is sent.
+    /// before the resulting vote is sent.
     fn take_proposal(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let (id, epoch) = (propose.instance, propose.epoch);
         let Some(instance) = self.instance_mut(id) else { return };

@@ -17,7 +17,7 @@ pub(crate) struct Pipeline {
     /// When the open instances were proposed.
     proposed: BTreeMap<InstanceId, Time>,
     /// When the last proposal was made.
-    last: Time,
+    pub(super) last: Time,
     /// The average time from a proposal to its delivery, if there was one.
     decision_time: Option<Duration>,
     /// When the next proposal may be made, if requests are waiting for that.

@@ -201,6 +201,7 @@ impl Recovered {
         replica.readmission = Readmission::recover(self.silence, self.has_past, replica.me, &self.answered);
         replica.checkpoints.begin_log(self.log.start(replica.delivered));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
+        replica.recover_resignation();
         let (first, epoch) = (replica.delivered, replica.epoch());
         let leads = replica.leader() == replica.me;
         for propose in self.proposed.into_iter().filter(|propose| propose.instance > first) {

@@ -50,6 +50,7 @@ impl Replica {
         self.transfer_when_due(now, actions);
         self.probe_when_due(now, actions);
         self.lapse_when_due(now, actions);
+        self.withdraw_resignation_when_idle(now, actions);
         self.leave_ungrounded(now, actions);
         self.check_leader(now, actions);
     }

@@ -172,10 +172,10 @@ impl Replica {
         actions.push(Action::Send(Recipients::Others, Message::Stop(regency)));
     }
 
-    /// When this replica's STOP expires if no quorum joins it.
+    /// When this replica's STOP expires if no quorum joins it. That of a leader that has resigned never does.
     pub(super) fn lapse_deadline(&self) -> Option<Time> {
         let is_asking = self.regencies.is_synced() && self.regencies.wants(self.me) > self.regencies.current;
-        let since = self.regencies.asking_since.filter(|_| is_asking && !self.is_silent())?;
+        let since = self.regencies.asking_since.filter(|_| is_asking && !self.is_silent() && !self.has_resigned())?;
         Some(since.after(self.limits.request_timeout_max * TIMEOUTS_ASKING))
     }
 
@@ -185,7 +185,7 @@ impl Replica {
         if self.lapse_deadline().is_some_and(|due| now >= due) {
             self.regencies.stops.insert(self.me, self.regencies.current);
             self.readmission.take_back_grants(self.regencies.asking_since);
-            actions.push(Action::Persist(Record::Stopped(self.regencies.current)));
+            actions.push(Action::Persist(Record::Stopped(self.journalled_stop())));
             actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
         }
     }
@@ -206,6 +206,7 @@ impl Replica {
         *wanted = regency.max(*wanted);
         self.leader_timeout.entered(now);
         self.pipeline.entered();
+        self.early_proposals.entered();
         let epoch = self.epoch();
         for instance in self.instances.values_mut() {
             instance.leave(epoch);
@@ -422,6 +423,7 @@ impl Replica {
     /// Handles the regency fields of a peer's STATUS.
     pub(super) fn follow_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         self.offer_to_forgetful(now, sender, status, actions);
+        self.follow_resignation(now, sender, status, actions);
         self.on_wish(now, sender, status.wants.max(status.regency), actions);
         self.grant_regency(now, sender, status, actions);
     }

@@ -13,7 +13,7 @@
 //! | 1 [`instance`] | selection, certificates, decisions, tentative signatures | n = 4, 4 regencies; n = 5, 3; n = 6, 2; flat and weighted; 2 values |
 //! | 1 [`collects`] | the selection rule over every set of collects, also with several open instances | n = 4 to 6, flat and weighted, 2 epochs, 2 values |
 //! | 2 [`windows`] | open instances, gaps, repeats, carried-over instances, last deliveries, the chain of blocks | n = 4, and n = 3 without a liar; up to 3 instances, windows of 1 to 3, 2 or 3 regencies, up to 3 requests |
-//! | 3 [`proposals`] | a leader that restarts | n = 4, 1 regency, 2 values |
+//! | 3 [`proposals`] | a leader that proposes early and restarts | n = 4, 1 regency, 2 instances, 2 values |
 //! | 4 [`bodies`] | bodies, power cuts, SUCCESS | n = 4, 1 request, any number of power cuts |
 //! | 5 [`requests`] | the window of a session | 5 requests, a window of 2 |
 //! | 6 [`blocks`] | signatures of decided blocks | n = 4, 3 regencies |

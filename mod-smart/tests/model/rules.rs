@@ -49,6 +49,8 @@ pub struct Rules {
     pub stop_needs_a_correct_head: bool,
     /// A replica joins a STOP that `f + 1` heads ask for; otherwise its own timer must expire.
     pub stop_is_amplified: bool,
+    /// A replica joins the STOP of a leader that has resigned; otherwise its own timer must expire.
+    pub resignation_is_joined: bool,
 
     // Durability.
     /// A WRITE is durable before it leaves.
@@ -57,8 +59,12 @@ pub struct Rules {
     pub certificate_is_durable: bool,
     /// A delivery is durable before the votes that it makes room for leave.
     pub delivery_is_durable: bool,
-    /// A PROPOSE is durable before it leaves.
-    pub propose_is_durable: bool,
+    /// A PROPOSE leaves before it is durable only while the leader's resignation is durable.
+    pub resignation_is_durable: bool,
+    /// The resignation is withdrawn by a record behind those of all proposals; otherwise at once.
+    pub withdrawal_follows_proposals: bool,
+    /// A leader that restarts and finds its resignation proposes nothing more in its regency.
+    pub restarted_leader_resigns: bool,
     /// A WRITE waits until the bodies are durable; otherwise until they are in memory.
     pub body_is_durable: bool,
     /// `Held` is answered when the body is durable; otherwise when it is in memory.
@@ -114,10 +120,13 @@ impl Rules {
         left_is_left: true,
         stop_needs_a_correct_head: true,
         stop_is_amplified: true,
+        resignation_is_joined: true,
         write_is_durable: true,
         certificate_is_durable: true,
         delivery_is_durable: true,
-        propose_is_durable: true,
+        resignation_is_durable: true,
+        withdrawal_follows_proposals: true,
+        restarted_leader_resigns: true,
         body_is_durable: true,
         held_means_durable: true,
         success_needs_a_correct_head: true,

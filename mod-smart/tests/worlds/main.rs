@@ -4,6 +4,7 @@
 mod checkpoints;
 mod crash_only;
 mod dropped;
+mod early_proposals;
 mod encoding;
 mod founding;
 mod hand_over;

@@ -1,7 +1,8 @@
 //! The rules for a replica's actions that need no I/O, so that simulations can share them.
 //!
 //! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each
-//! batch durable, and then performs the rest in order. It sends messages with [`Links::send`].
+//! batch durable, and then performs the rest in order. It sends messages with [`Links::send`]. Only
+//! [early proposals](mod_smart::Replica::take_early_proposals) leave at once.
 
 use std::collections::BTreeMap;
 

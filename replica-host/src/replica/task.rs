@@ -1,12 +1,12 @@
 //! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
 //! It makes no protocol decision. The records from one run of events form one batch, and the actions after them are
-//! performed only when the records are durable.
+//! performed only when the records are durable. Early proposals wait for nothing, so this task sends them itself.
 
 use std::time::{Instant, SystemTime};
 
 use mod_smart::replica::StopReason;
-use mod_smart::{Action, Dropped, Event, InstanceId, Regency, Replica, ReplicaId, Request, Sealed, Time};
+use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time};
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
@@ -67,7 +67,7 @@ impl RegencyChanges {
 }
 
 /// The metric label of each reason.
-const REGENCY_REASONS: [(StopReason, &str); 7] = [
+const REGENCY_REASONS: [(StopReason, &str); 8] = [
     (StopReason::Stalled, "stalled"),
     (StopReason::Overtaken, "overtaken"),
     (StopReason::Slow, "slow"),
@@ -75,6 +75,7 @@ const REGENCY_REASONS: [(StopReason, &str); 7] = [
     (StopReason::Readmission, "readmission"),
     (StopReason::Shown, "shown"),
     (StopReason::HandedOver, "handed over"),
+    (StopReason::Resigned, "resigned"),
 ];
 
 /// The label of a change whose reason the replica does not know.
@@ -101,7 +102,9 @@ pub(crate) struct Inbox {
 
 /// The destinations of a replica's output.
 #[derive(Debug)]
-pub(crate) struct Outbox<F> {
+pub(crate) struct Outbox<F, S> {
+    /// Sends a message to all other members, past the disk thread and the effects task.
+    pub send_early: S,
     /// Leads to the disk thread.
     pub batches: mpsc::Sender<Batch<Vec<Action>>>,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
@@ -118,9 +121,10 @@ pub(crate) async fn run<F: From<HostFault>>(
     mut replica: Replica,
     clock: Clock,
     mut inbox: Inbox,
-    mut outbox: Outbox<F>,
+    mut outbox: Outbox<F, impl FnMut(Message)>,
     status: watch::Sender<ReplicaStatus>,
 ) {
+    replica.enable_early_proposals();
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
     let mut drops = DropPace::default();
@@ -168,6 +172,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             goes_on_anyway = true;
             missed.into_iter().for_each(|event| replica.handle(clock.now(), event, &mut actions));
         }
+        replica.take_early_proposals().for_each(&mut outbox.send_early);
         name_open_sessions(|client| replica.lowest_session(client), &mut actions);
         for batch in split(std::mem::take(&mut actions)).into_iter().flatten() {
             if outbox.batches.send(batch).await.is_err() {
@@ -296,37 +301,74 @@ pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use mod_smart::Recipients;
     use mod_smart::own_votes::{OwnVotes, Retreat};
+    use mod_smart::{Client, GroupId, Limits, Recipients, Record, RequestId, Sequence, SessionId, View};
 
     use super::*;
+    use crate::keys::frontend::FrontendKey;
     use crate::replica::own_votes::LostVotesMarker;
+
+    fn vote_guard(me: ReplicaId, view: View) -> VoteGuard<HostFault> {
+        VoteGuard {
+            votes: OwnVotes::new(me),
+            retreat: Retreat::new(me, view),
+            lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
+            faults: crate::Faults::channel().0,
+        }
+    }
+
+    /// The test stands in for a disk that completes the first commit and no other.
+    #[tokio::test]
+    async fn only_the_first_proposal_waits_for_the_disk() {
+        let (me, group, key) = (ReplicaId(0), GroupId([0; 32]), FrontendKey::generate().unwrap());
+        let view = View::flat(group, 4).unwrap();
+        let limits = Limits { instances_open_max: 2, batch_requests_max: 1, ..Limits::default() };
+        let replica = Replica::new(me, view.clone(), limits);
+        let request = |sequence| {
+            let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(1), sequence };
+            Event::Request(Request { id, body: bytes::Bytes::new() }.seal(group, &key))
+        };
+        let ((events, outside), (_own, own)) = (mpsc::channel(8), mpsc::channel(1));
+        let ((batches, mut disk), (early, mut sent)) = (mpsc::channel(8), mpsc::channel(8));
+        let send_early = move |message| early.try_send(message).unwrap();
+        let outbox = Outbox { send_early, batches, orphans: mpsc::channel(1).0, vote_guard: vote_guard(me, view) };
+        let status = watch::channel(ReplicaStatus::default()).0;
+        events.send(request(Sequence(1))).await.unwrap();
+        let task = tokio::spawn(run(replica, Clock::start(), Inbox { outside, own }, outbox, status));
+
+        let first = disk.recv().await.unwrap();
+        assert!(first.records.contains(&Record::Stopped(Regency(1))) && sent.is_empty());
+        assert!(first.then.iter().any(|action| matches!(action, Action::Send(_, Message::Propose(_)))));
+        for action in first.then {
+            if let Action::Sign(_, write) = action {
+                events.send(Event::Message(write.sign(group, me, &key).loop_back(me))).await.unwrap();
+            }
+        }
+        events.send(request(Sequence(2))).await.unwrap();
+        drop(events);
+        task.await.unwrap();
+        assert!(matches!(sent.recv().await, Some(Message::Propose(propose)) if propose.instance == InstanceId(2)));
+    }
 
     /// Otherwise a replica under a flood of messages never notices that its leader has failed.
     #[tokio::test]
     async fn timers_run_though_the_inbox_is_never_empty() {
-        let view = mod_smart::View::flat(mod_smart::GroupId([0; 32]), 4).unwrap();
-        let replica = Replica::new(ReplicaId(1), view.clone(), mod_smart::Limits::default());
+        let view = View::flat(GroupId([0; 32]), 4).unwrap();
+        let replica = Replica::new(ReplicaId(1), view.clone(), Limits::default());
         let ((events, outside), (_own, own)) = (mpsc::channel(1_000), mpsc::channel(1));
         for _ in 0..1_000 {
             events.send(Event::Connected(ReplicaId(2))).await.unwrap();
         }
         drop(events);
         let ((batches, mut done), (status, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
-        let vote_guard = VoteGuard {
-            votes: OwnVotes::new(ReplicaId(1)),
-            retreat: Retreat::new(ReplicaId(1), view.clone()),
-            lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
-            faults: crate::Faults::<HostFault>::channel().0,
-        };
-        let outbox = Outbox { batches, orphans: mpsc::channel(1).0, vote_guard };
+        let vote_guard = vote_guard(ReplicaId(1), view);
+        let outbox = Outbox { send_early: drop, batches, orphans: mpsc::channel(1).0, vote_guard };
         run(replica, Clock::start(), Inbox { outside, own }, outbox, status).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);
         }
-        let is_status =
-            |action: &Action| matches!(action, Action::Send(Recipients::Others, mod_smart::Message::Status(_)));
+        let is_status = |action: &Action| matches!(action, Action::Send(Recipients::Others, Message::Status(_)));
         assert_eq!(actions.iter().filter(|action| is_status(action)).count(), 1, "it is due once, at the beginning");
     }
 

@@ -1,4 +1,5 @@
 //! Whatever a replica has sent is durable, so it never contradicts itself after a restart.
+//! For a PROPOSE, the leader's resignation may be durable instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ struct Word {
     /// The highest regency that was asked for, entered or begun, durably.
     stopped: Regency,
     entered: Regency,
+    /// The regency of the last durable STOP record. Above a leader's own, it is its resignation.
+    stopped_last: Regency,
     votes_sent: BTreeMap<(VoteKind, InstanceId, Epoch), Digest>,
     proposals_sent: BTreeMap<(InstanceId, Epoch), Digest>,
     checkpoints_sent: BTreeMap<InstanceId, Digest>,
@@ -81,7 +84,7 @@ impl Word {
             Record::Body(request) => {
                 self.bodies_durable.insert(request.digest());
             }
-            Record::Stopped(regency) => self.stopped = self.stopped.max(*regency),
+            Record::Stopped(regency) => (self.stopped, self.stopped_last) = (self.stopped.max(*regency), *regency),
             Record::Entered(regency) => self.entered = self.entered.max(*regency),
             Record::Synced(sync) => self.entered = self.entered.max(sync.regency),
             Record::Checkpointed(vote) => {
@@ -102,7 +105,8 @@ impl Word {
             Message::Vote(signed) if signed.voter == me => self.on_vote(signed.vote),
             Message::Propose(propose) => {
                 let (key, digest) = ((propose.instance, propose.epoch), propose.digest());
-                if !self.proposals_durable.contains(&(propose.instance, propose.epoch, digest)) {
+                let has_resignation = Epoch::from(self.stopped_last) > propose.epoch;
+                if !has_resignation && !self.proposals_durable.contains(&(propose.instance, propose.epoch, digest)) {
                     return Err(format!("sends a PROPOSE for instance {} that is not durable", propose.instance));
                 }
                 self.proposals_sent.entry(key).or_insert(digest);

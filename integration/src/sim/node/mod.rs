@@ -60,6 +60,8 @@ pub(crate) struct Node {
     pub dies_in: Option<u32>,
     /// The others know of a vote that its journal does not hold.
     pub has_forgotten: bool,
+    /// The record of its last early proposal, until that is durable.
+    pub unsynced_proposal: Option<Record>,
 }
 
 /// The process of a node.
@@ -121,6 +123,7 @@ impl Node {
             has_lost_disk: false,
             dies_in: None,
             has_forgotten: false,
+            unsynced_proposal: None,
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use frontend_client::finality::Finality;
 use mod_smart::{
-    Action, Client, Decision, Dropped, Event, InstanceId, Message, Recipients, ReplicaId, Sealed, Tentative,
+    Action, Client, Decision, Dropped, Event, InstanceId, Message, Recipients, Record, ReplicaId, Sealed, Tentative,
 };
 use replica_host::checkpoint::Checkpoint;
 use replica_host::replica::actions::name_open_sessions;
@@ -49,6 +49,7 @@ impl World {
             name_open_sessions(|client| process.replica.lowest_session(client), &mut actions);
             let room = usize::from(process.own_requests.has_room());
             let orphans = process.replica.take_orphans(room);
+            let early: Vec<Message> = process.replica.take_early_proposals().collect();
             process.enqueue(actions);
             if !orphans.is_empty() {
                 self.take_over(place, &orphans);
@@ -57,8 +58,23 @@ impl World {
             if self.is_honest(place) {
                 self.observe_step(place);
             }
+            self.propose_early(place, early);
         }
         self.plan_wake(place);
+    }
+
+    /// Sends proposals whose records still wait for the disk. A machine that is about to lose power often does so here.
+    fn propose_early(&mut self, place: Place, proposals: Vec<Message>) {
+        for message in proposals {
+            if let Message::Propose(propose) = &message {
+                self.nodes[place].unsynced_proposal = Some(Record::Proposed(propose.clone()));
+            }
+            self.send(place, Recipients::Others, message);
+            if self.nodes[place].dies_in.is_some_and(|left| left % 2 == 0) {
+                self.end(place, End::PowerLost);
+                return;
+            }
+        }
     }
 
     fn observe_step(&mut self, place: Place) {
@@ -99,6 +115,7 @@ impl World {
             self.end(place, End::Killed);
             return;
         }
+        node.unsynced_proposal.take_if(|proposal| records().any(|record| record == proposal));
         if self.is_honest(place) {
             for record in records() {
                 self.observe(&Observation::Durable(me, record));

@@ -65,10 +65,11 @@ impl World {
             }
         };
         let mut said = Vec::new();
-        let replica = match is_silenced {
+        let mut replica = match is_silenced {
             true => recovered.finish_silent(self.random.u64(..), &mut said),
             false => recovered.finish(&mut said),
         };
+        replica.enable_early_proposals();
         self.update_health(place, replica.is_silent());
         let (records, torn) = summary.map_or((0, None), |summary| (summary.records, summary.torn));
         self.trace.note(self.now, [3, place as u64, replica.delivered().0, records], || {
@@ -78,6 +79,7 @@ impl World {
             format!("{place} starts: checkpoint {after}, {records} records{torn}, delivered {delivered}{silenced}")
         });
         self.counts.restarts += u64::from(self.nodes[place].life > 0);
+        self.counts.proposals_lost += u64::from(self.nodes[place].unsynced_proposal.take().is_some() && !is_silenced);
         self.counts.torn += u64::from(torn.is_some());
         self.nodes[place].has_forgotten = false;
         let passed = passed.filter(|checkpoint| past::may_save(&journal, checkpoint.instance));
@@ -118,6 +120,7 @@ impl World {
                 // Whatever of an interrupted commit is found again was made durable by the opening.
                 self.observe(&Observation::Durable(self.nodes[place].me, &record));
             }
+            self.nodes[place].unsynced_proposal.take_if(|proposal| *proposal == record);
             state.votes.note(&record);
             if let Err(error) = state.recovered.replay(record, &mut actions) {
                 return Ok(Err(Unusable::Damaged(text(error))));

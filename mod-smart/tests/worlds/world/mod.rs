@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{
-    Action, Answer, Client, Digest, Event, FrontendId, InstanceId, Limits, Message, Misbehaviour, Recovered, Regency,
-    Replica, ReplicaId, Request, RequestId, Sealed, StableCheckpoint, Time, View,
+    Action, Answer, Client, Digest, Event, FrontendId, InstanceId, Limits, Message, Misbehaviour, Recipients,
+    Recovered, Regency, Replica, ReplicaId, Request, RequestId, Sealed, StableCheckpoint, Time, View,
 };
 
 use self::application::Delivered;
@@ -38,6 +38,8 @@ pub struct Node {
     /// Bytes that its application adds to its state. Whoever has another number has diverged.
     pub padding: usize,
     pub skips_checkpoints: bool,
+    /// No commit completes, so none of its actions is performed.
+    pub is_disk_stalled: bool,
     /// What becomes of the messages it sends, if it lies.
     pub lie: Option<fn(Message) -> Option<Message>>,
 }
@@ -53,6 +55,9 @@ pub struct World {
     /// How often a node took back what it had delivered tentatively.
     pub retractions: usize,
     pub answers: Vec<(ReplicaId, RequestId, Answer)>,
+    /// Whether the hosts send early proposals, and how many they have sent.
+    pub proposes_early: bool,
+    pub early_proposals: u64,
     pub loss_percent: u64,
     pub cut: BTreeSet<(ReplicaId, ReplicaId)>,
     /// Chunks that were sent, by who sent them.
@@ -99,6 +104,8 @@ impl World {
             foretold: BTreeMap::new(),
             retractions: 0,
             answers: Vec::new(),
+            proposes_early: false,
+            early_proposals: 0,
             loss_percent: 0,
             cut: BTreeSet::new(),
             chunks_sent: BTreeMap::new(),
@@ -281,9 +288,18 @@ impl World {
     pub fn handle(&mut self, id: ReplicaId, event: Event) {
         let mut actions = Vec::new();
         let replica = self.nodes[id.index()].replica.as_mut().unwrap();
+        if self.proposes_early {
+            replica.enable_early_proposals();
+        }
         replica.handle(self.now, event, &mut actions);
         replica.invariants().unwrap();
-        self.perform(id, actions);
+        for proposal in replica.take_early_proposals().collect::<Vec<_>>() {
+            self.early_proposals += 1;
+            self.send(id, Recipients::Others, proposal);
+        }
+        if !self.nodes[id.index()].is_disk_stalled {
+            self.perform(id, actions);
+        }
     }
 
     /// No two replicas delivered different batches for one instance, and nothing was delivered twice.

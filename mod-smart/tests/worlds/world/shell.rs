@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, me: ReplicaId, to: Recipients, message: Message) {
+    pub(super) fn send(&mut self, me: ReplicaId, to: Recipients, message: Message) {
         if matches!(message, Message::Chunk(..)) {
             *self.chunks_sent.entry(me).or_default() += 1;
         }
