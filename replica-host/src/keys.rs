@@ -2,8 +2,9 @@
 //!
 //! The group's configuration pins one long-term key for each member ([`MemberKey`], [`PinnedKey`]). Votes are signed
 //! with a [`VoteKey`] derived from it, and a [`VoteBinding`] ties the two together. [`VoteKeys`] holds the verified
-//! bindings. A client is named by its own key ([`frontend`]).
+//! bindings. A client is named by its own key ([`frontend`]). `ed25519` verifies votes and seals.
 
+mod ed25519;
 pub mod frontend;
 mod pinned;
 pub(crate) mod store;

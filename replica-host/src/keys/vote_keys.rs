@@ -14,6 +14,7 @@ use aws_lc_rs::signature::{ED25519, ParsedPublicKey};
 use mod_smart::{Client, GroupId, Keyring, ReplicaId, Signature};
 use tokio::sync::watch;
 
+use super::ed25519::{self, Owner};
 use super::frontend::verify_frontend;
 use super::pinned::PinnedKey;
 use super::vote_binding::{BindingReject, VoteBinding};
@@ -31,7 +32,6 @@ pub struct VoteKeys {
 
 struct Bound {
     binding: VoteBinding,
-    key: ParsedPublicKey,
     /// The binding of another key, which proves the replica faulty.
     conflicting: Option<VoteBinding>,
 }
@@ -94,8 +94,8 @@ impl VoteKeys {
             None => (None, Ok(())),
         };
         let binding = self.binding(replica).unwrap_or_else(|| binding.clone());
-        let key = ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
-        votes[replica.index()] = Some(Arc::new(Bound { binding, key, conflicting }));
+        ParsedPublicKey::new(&ED25519, binding.vote_key.0).map_err(|_| BindError::Key(replica))?;
+        votes[replica.index()] = Some(Arc::new(Bound { binding, conflicting }));
         self.votes.store(Arc::new(votes));
         self.changes.send_modify(|count| *count += 1);
         verdict
@@ -148,7 +148,8 @@ impl Keyring for VoteKeys {
         let bound = votes.get(replica.index()).and_then(Option::as_ref);
         bound.is_some_and(|bound| {
             bound.conflicting.is_some()
-                || Stage::VerifyVote.within(|| bound.key.verify_sig(message, &signature.0)).is_ok()
+                || Stage::VerifyVote
+                    .within(|| ed25519::verify(Owner::Member, &bound.binding.vote_key.0, message, signature))
         })
     }
 

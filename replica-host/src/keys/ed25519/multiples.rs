@@ -1,0 +1,48 @@
+//! A table of multiples of a point of edwards25519, for scalar multiplication without doublings.
+//!
+//! A factor is cut into signed digits of `BITS` bits. Row i holds the multiples of the point by 1 ..= 2^(BITS - 1),
+//! times 2^(BITS i). Each digit costs one addition.
+
+use crrl::ed25519::{Point, Scalar};
+
+/// The table of one point.
+pub(super) struct Multiples<const BITS: usize>(Box<[Entry]>);
+
+/// Fills two cache lines.
+#[repr(align(64))]
+struct Entry(Point);
+
+impl<const BITS: usize> Multiples<BITS> {
+    /// A scalar has 253 bits, and the last carry needs one more.
+    pub(super) const ROWS: usize = 254_usize.div_ceil(BITS);
+    const ROW_LENGTH: usize = 1 << (BITS - 1);
+
+    pub(super) fn new(mut base: Point) -> Self {
+        let mut entries = Vec::with_capacity(Self::ROWS * Self::ROW_LENGTH);
+        for _ in 0..Self::ROWS {
+            let mut multiple = Point::NEUTRAL;
+            for _ in 0..Self::ROW_LENGTH {
+                multiple += base;
+                entries.push(Entry(multiple));
+            }
+            base = multiple.double();
+        }
+        Self(entries.into())
+    }
+
+    /// At most [`Self::ROWS`] points whose sum is `factor` times the point.
+    pub(super) fn summands(&self, factor: Scalar) -> impl Iterator<Item = Point> {
+        let (octets, mut carry) = (factor.encode(), 0);
+        self.0.chunks_exact(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
+            let octet = |at: usize| usize::from(octets.get(row * BITS / 8 + at).copied().unwrap_or(0));
+            let bits = (octet(0) | octet(1) << 8 | octet(2) << 16) >> (row * BITS % 8);
+            let digit = bits % (2 * Self::ROW_LENGTH) + carry;
+            carry = usize::from(digit > Self::ROW_LENGTH);
+            let magnitude = digit.min(2 * Self::ROW_LENGTH - digit);
+            // Zero has no entry. A branch on the sign would be mispredicted half of the time.
+            let mut summand = multiples[magnitude.checked_sub(1)?].0;
+            summand.set_condneg((carry as u32).wrapping_neg());
+            Some(summand)
+        })
+    }
+}

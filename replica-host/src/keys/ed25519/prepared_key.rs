@@ -1,0 +1,51 @@
+//! An Ed25519 key prepared for verifying many signatures.
+//!
+//! The rule is the library's: `S` is below the order, and `S B - k A` encodes to the bytes of `R`, without the cofactor
+//! (RFC 8032, 5.1.7). Implementations differ on keys that are encoded in an unusual way or lie outside the subgroup of
+//! prime order, so those are not prepared. All inputs are public, so nothing is constant-time.
+
+use std::sync::LazyLock;
+
+use crrl::ed25519::{Point, Scalar};
+use mod_smart::Signature;
+use sha2::{Digest as _, Sha512};
+
+use super::multiples::Multiples;
+
+/// A public key with the multiples of `-A`.
+pub(super) struct PreparedKey {
+    octets: [u8; 32],
+    opposite: KeyMultiples,
+}
+
+impl PreparedKey {
+    /// None unless the octets are the canonical encoding of a point of prime order.
+    pub(super) fn new(octets: &[u8; 32]) -> Option<Self> {
+        let point = Point::decode(octets)?;
+        let is_usual = point.encode() == *octets && point.isneutral() == 0 && point.is_in_subgroup() != 0;
+        is_usual.then(|| Self { octets: *octets, opposite: Multiples::new(-point) })
+    }
+
+    pub(super) fn verify(&self, message: &[u8], signature: &Signature) -> bool {
+        let (r, s) = signature.0.split_at(32);
+        let Some(s) = Scalar::decode(s) else {
+            return false;
+        };
+        let k = Sha512::new().chain_update(r).chain_update(self.octets).chain_update(message).finalize();
+        // All entries are read before any is added, so that their cache misses overlap.
+        let mut summands = Vec::with_capacity(BaseMultiples::ROWS + KeyMultiples::ROWS);
+        summands.extend(BASE_POINT.summands(s));
+        summands.extend(self.opposite.summands(Scalar::decode_reduce(&k)));
+        let mut sum = summands.pop().unwrap_or(Point::NEUTRAL);
+        summands.iter().for_each(|summand| sum += summand);
+        // Zeros encode a point outside the subgroup. Only broken arithmetic gives them, whatever the message.
+        sum.encode() == r && r != [0; 32]
+    }
+}
+
+/// 296 KiB.
+type KeyMultiples = Multiples<7>;
+/// 1.6 MiB.
+type BaseMultiples = Multiples<10>;
+
+static BASE_POINT: LazyLock<BaseMultiples> = LazyLock::new(|| Multiples::new(Point::BASE));
