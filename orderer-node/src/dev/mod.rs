@@ -30,11 +30,13 @@ pub mod wan;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
+use blockcutter::Level;
 use clap::Args;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
 use replica_host::settings::GroupSettings;
 
+use crate::config::GroupLife;
 use crate::stop_signals::{StopSignals, Terminal};
 pub use crypto_folder::make as make_keys;
 use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
@@ -70,6 +72,9 @@ pub struct DevArgs {
     /// Who checks the signatures of clients: the frontend and every node, or the frontend alone
     #[arg(long, value_name = "WHO", value_enum, default_value_t)]
     pub verification: VerificationOption,
+    /// The level that every node consents to; the group rises to it soon after the start [default: 1]
+    #[arg(long, value_name = "N", value_parser = parse_level)]
+    pub level: Option<Level>,
     /// Also run so many frontends as processes of their own, on the ports behind the nodes'
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=FRONTENDS_MAX))]
     pub frontends: u16,
@@ -137,6 +142,10 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn parse_level(text: &str) -> Result<Level, String> {
+    GroupLife::level(Some(text.parse().map_err(|_| "not the number of a level")?))
+}
+
 impl DevArgs {
     fn material(&self, data: &DataFolder) -> anyhow::Result<Material> {
         match (&self.genesis, &self.crypto) {
@@ -154,7 +163,7 @@ impl DevArgs {
     ) -> anyhow::Result<Vec<(NodePlan, NodeFiles)>> {
         let prepare = |node: &NodePlan| {
             let files = data.node_files(node)?;
-            node_config::write(node, &files, material, settings, self.verification, &self.log)?;
+            node_config::write(node, &files, material, settings, self.verification, self.level, &self.log)?;
             Ok((node.clone(), files))
         };
         network.nodes.iter().map(prepare).collect()

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use blockcutter::Level;
 use replica_host::settings::GroupSettings;
 use serde::Serialize;
 
@@ -33,6 +34,8 @@ struct NodeToml<'a> {
 struct OrderingToml<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     decision_time_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    level: Option<u16>,
     #[serde(flatten)]
     settings: &'a GroupSettings,
 }
@@ -79,6 +82,7 @@ pub(super) fn write(
     material: &Material,
     settings: &GroupSettings,
     verification: VerificationOption,
+    level: Option<Level>,
     log: &str,
 ) -> anyhow::Result<()> {
     let tls = node.folder.join("tls");
@@ -90,7 +94,11 @@ pub(super) fn write(
         log,
         msp: MspToml { dir: node.folder.join("msp"), id: &node.msp_id },
         tls: TlsToml { certificate: tls.join("server.crt"), key: tls.join("server.key") },
-        ordering: OrderingToml { decision_time_ms: node.placement.decision_time_ms, settings },
+        ordering: OrderingToml {
+            decision_time_ms: node.placement.decision_time_ms,
+            level: level.map(|level| level.0),
+            settings,
+        },
         sockets: SocketsToml { broadcast: &files.broadcast_socket, status: &files.status_socket },
         node: NodeAddressToml::of(&node.placement),
     };

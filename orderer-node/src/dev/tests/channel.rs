@@ -177,7 +177,7 @@ fn the_written_configuration_is_what_the_node_reads() {
     let node = &network.nodes[2];
     let files = data.node_files(node).unwrap();
     let settings = GroupSettings::default();
-    node_config::write(node, &files, &material, &settings, VerificationOption::Full, "debug").unwrap();
+    node_config::write(node, &files, &material, &settings, VerificationOption::Full, None, "debug").unwrap();
     let read = Config::load(&files.config).unwrap();
     assert_eq!((read.listen_address.port(), read.log.as_str()), (7052, "debug"));
     assert_eq!((&read.channels, &read.data_dir), (&vec![material.genesis.clone()], &files.data));

@@ -126,7 +126,7 @@ fn nodes_are_told_who_checks_and_of_every_channel() {
         [(VerificationOption::Full, Verification::Full), (VerificationOption::Frontends, Verification::Frontends)]
     {
         let settings = GroupSettings::default();
-        node_config::write(&network.nodes[0], &files, &material, &settings, option, "info").unwrap();
+        node_config::write(&network.nodes[0], &files, &material, &settings, option, None, "info").unwrap();
         let read = Config::load(&files.config).unwrap();
         assert_eq!(read.verification, expected);
         assert_eq!(read.channels, material.all_genesis().map(Path::to_owned).collect::<Vec<_>>());

@@ -27,12 +27,13 @@ fn nodes_and_frontends_are_told_the_same() {
     let data = DataFolder::open(dir.path()).unwrap();
     let material = data.own_material(&ChannelOptions { nodes: Some(5), ..options() }).unwrap();
     let network = Network::read(&material.genesis, &material.crypto).unwrap();
-    let args = args("--window 4 --delta 1 --heavy 1,2 --leaders 3 --tentative --frontends 1");
+    let args = args("--window 4 --delta 1 --heavy 1,2 --leaders 3 --tentative --frontends 1 --level 2");
     let settings = args.ordering.settings(&network.config, None).unwrap();
     assert_eq!(settings.to_string(), "window 4; delta 1, heavy 1, 2; led first by 3; tentative");
 
     let files = data.node_files(&network.nodes[0]).unwrap();
-    node_config::write(&network.nodes[0], &files, &material, &settings, args.verification, "info").unwrap();
+    node_config::write(&network.nodes[0], &files, &material, &settings, args.verification, args.level, "info").unwrap();
+    assert_eq!(Config::load(&files.config).unwrap().group_life.level.0, 2);
     assert_eq!(Config::load(&files.config).unwrap().group_settings, settings);
     let planned = frontends::plan(1, &network.nodes).unwrap();
     let files = data.frontend_files("f1").unwrap();
