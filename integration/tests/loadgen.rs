@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
 use integration::client::{occurrences, one_chain};
-use integration::loadgen::{self, Cli, Command, LoadgenArgs, Report, Submit};
+use integration::loadgen::{self, Cli, Command, Counts, LoadgenArgs, Report, Submit};
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use orderer_node::dev::{ClientEntry, NodeEntry};
@@ -75,14 +75,19 @@ async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontend
 #[tokio::test(flavor = "multi_thread")]
 async fn gateways_need_a_quorum_or_any_one_orderer() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
-    let report = load(&network, "--submit all --peers 2 --warmup 0 -n 300").await;
+    let report = load(&network, "--submit all --peers 2 --warmup 0 -n 300 --settle-ms 100").await;
     assert_eq!((report.conditions.submit, report.conditions.streams), (Some(Submit::All), 2));
     assert_eq!((report.counts.acknowledged, report.counts.delivered), (300, 300), "{report}");
 
     network.kill(4).unwrap();
     for submit in ["all", "one"] {
-        let report = load(&network, &format!("--submit {submit} --rate 500 --warmup 0 -n 100")).await;
-        assert_eq!((report.counts.acknowledged, report.counts.delivered), (100, 100), "{report}");
+        let report = load(
+            &network,
+            &format!("--submit {submit} --rate 500 --warmup 0 --warmup-count 50 -n 100 --settle-ms 100"),
+        )
+        .await;
+        let Counts { sent, sent_measured, acknowledged, delivered, .. } = report.counts;
+        assert!(sent >= sent_measured + 50 && (acknowledged, delivered) == (sent, sent), "{report}");
         assert!(report.to_string().contains(&format!("submit           {submit}: ")), "{report}");
     }
 }

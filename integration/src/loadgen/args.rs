@@ -10,6 +10,7 @@ use input_files::value;
 use orderer_node::client::OUTSTANDING_MAX;
 use serde::{Deserialize, Serialize};
 
+use super::limits::PREPARED_PER_S;
 use super::metrics::timeline::Event;
 use super::mix::Mix;
 
@@ -131,6 +132,15 @@ pub struct LoadgenArgs {
     /// Load without measuring for so long first
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     pub warmup: u64,
+    /// Go on with the warm-up until so many envelopes are delivered
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    pub warmup_count: u64,
+    /// After the load, listen so long for envelopes that come again [default: twice the channel's batch timeout]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=3_600_000))]
+    pub settle_ms: Option<u64>,
+    /// Closed loop: sign in advance for so many envelopes per second; further ones are signed while the load runs
+    #[arg(long, value_name = "R", default_value_t = PREPARED_PER_S, conflicts_with_all = ["rate", "rates"])]
+    pub expected_rate: u64,
     /// Open loop: so many envelopes per second, whatever becomes of the ones before
     #[arg(long, value_name = "R", conflicts_with = "outstanding", value_parser = clap::value_parser!(u32).range(1..=RATE_MAX))]
     pub rate: Option<u32>,

@@ -83,6 +83,12 @@ pub(crate) struct Plan {
     pub(crate) extent: Extent,
     /// What goes before.
     pub(crate) warmup: Duration,
+    /// Envelopes delivered before the window opens, at least.
+    pub(crate) warmup_count: u64,
+    /// Envelopes to sign in advance for each second of a closed loop.
+    pub(crate) prepared_per_s: u64,
+    /// How long to listen after the load, unless the channel's batch timeout decides.
+    pub(crate) settle: Option<Duration>,
     /// Broadcast streams to each frontend.
     pub(crate) streams_per_frontend: usize,
     /// What sends instead of those streams.
@@ -148,6 +154,9 @@ impl LoadgenArgs {
             pace: self.pace(is_direct)?,
             extent,
             warmup: Duration::from_secs(self.warmup),
+            warmup_count: self.warmup_count,
+            prepared_per_s: self.expected_rate,
+            settle: self.settle_ms.map(Duration::from_millis),
             streams_per_frontend: self.streams.get(),
             gateways: self
                 .submit
@@ -222,6 +231,9 @@ mod tests {
             pace: Pace::ClosedLoop { outstanding_per_stream: OUTSTANDING_USUAL },
             extent: Extent::For(Duration::from_secs(10)),
             warmup: Duration::from_secs(1),
+            warmup_count: 0,
+            prepared_per_s: 10_000,
+            settle: None,
             streams_per_frontend: 1,
             gateways: None,
             frontends: Frontends::All,
@@ -249,13 +261,16 @@ mod tests {
     #[test]
     fn what_is_said_is_done() {
         let line = "--network n.json --size 4096 -n 7 --warmup 0 --rate 300 --ramp 5 --streams 2 --frontends 1 --receivers 3 \
-                    --tick-ms 100 --event 2.5=killed --mix signed=90,duplicate=10";
+                    --tick-ms 100 --event 2.5=killed --mix signed=90,duplicate=10 --warmup-count 9 --settle-ms 5";
         let expected = Plan {
             content: Content::Transactions { data_bytes: 4096, signatures: Signatures::Fresh },
             mix: Mix { signed: 90, unsigned: 0, duplicate: 10 },
             pace: Pace::OpenLoop { rate_per_s: 300, ramp: Duration::from_secs(5) },
             extent: Extent::Count(7),
             warmup: Duration::ZERO,
+            warmup_count: 9,
+            prepared_per_s: 10_000,
+            settle: Some(Duration::from_millis(5)),
             streams_per_frontend: 2,
             gateways: None,
             frontends: ONE_FRONTEND,

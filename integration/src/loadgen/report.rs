@@ -200,6 +200,12 @@ pub struct ProcessCost {
     pub user_us_per_envelope: Option<f64>,
     /// Of them, in the system.
     pub system_us_per_envelope: Option<f64>,
+    /// Microseconds for each envelope that its threads were ready to run and had no processor.
+    #[serde(default)]
+    pub waiting_us_per_envelope: Option<f64>,
+    /// Bytes written to storage for each envelope, in whole pages as the kernel counts them.
+    #[serde(default)]
+    pub written_bytes_per_envelope: Option<f64>,
     /// Memory in use when the window closed, MiB.
     pub resident_mib: f64,
     /// Memory in use at most, ever, MiB.

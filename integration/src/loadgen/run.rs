@@ -24,8 +24,7 @@ use super::envelopes::replay::Replay;
 use super::envelopes::source::{Source, Sources};
 use super::envelopes::stock::{Maker, Stock};
 use super::limits::{
-    COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, PREPARED_PER_S, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE,
-    WATCH_INTERVAL,
+    COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE, WATCH_INTERVAL,
 };
 use super::metrics::matching::Tally;
 use super::metrics::stages::StageSnapshot;
@@ -120,13 +119,14 @@ impl Load {
         let mut stages = StageSnapshot::take(&target.status_sockets).await;
         let mut failures = Vec::new();
         let before = plan.before_window();
-        let (lanes, from) = if before.is_zero() {
+        let (lanes, from) = if before.is_zero() && plan.warmup_count == 0 {
             // Nothing is sent before it counts.
             let from = self.open_window()?;
             (self.way.start_lanes(plan, shared), from)
         } else {
             let lanes = self.way.start_lanes(plan, shared);
             sleep(before).await;
+            failures.extend(self.warm_up(&lanes).await);
             stages = StageSnapshot::take(&target.status_sockets).await;
             (lanes, self.open_window()?)
         };
@@ -144,6 +144,22 @@ impl Load {
         drop(receivers);
         self.way.stop().await;
         Ok(self.report(&measured, &stages, failures))
+    }
+
+    /// Waits for the envelopes of the warm-up. Says what is wrong if they do not come.
+    async fn warm_up(&self, lanes: &Lanes) -> Option<String> {
+        let (since, count) = (Instant::now(), self.plan.warmup_count);
+        loop {
+            let tally = self.shared.matching().tally();
+            if tally.delivered >= count {
+                return None;
+            }
+            let is_all_done = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
+            if is_all_done || tally.quiet_for(since, Instant::now()) > STALL_PATIENCE {
+                return Some(format!("the warm-up ended after {} of {count} envelopes", tally.delivered));
+            }
+            sleep(WATCH_INTERVAL).await;
+        }
     }
 
     /// Nobody sends or receives meanwhile: what is within the window and what is not is the same for all.
@@ -223,7 +239,8 @@ impl Load {
 
     /// What comes again, comes within the time that a block may take to fill.
     fn settle_time(&self) -> Duration {
-        self.cutting.map_or(SETTLE_USUAL, |cutting| (cutting.timeout * 2).min(SETTLE_MAX))
+        let usual = self.cutting.map_or(SETTLE_USUAL, |cutting| (cutting.timeout * 2).min(SETTLE_MAX));
+        self.plan.settle.unwrap_or(usual)
     }
 
     fn show(&self, bar: &ProgressBar, elapsed: Duration, tally: &Tally) {
@@ -333,14 +350,14 @@ impl Plan {
         let before = if self.warmup.is_zero() { 0 } else { self.warmup.as_secs() + 1 };
         let (per_s, of_ramp) = match self.pace {
             Pace::OpenLoop { rate_per_s, ramp } => (u64::from(rate_per_s), Schedule { rate_per_s, ramp }.of_ramp()),
-            Pace::ClosedLoop { .. } => (PREPARED_PER_S, 0),
+            Pace::ClosedLoop { .. } => (self.prepared_per_s, 0),
         };
         let measured = match self.extent {
             Extent::Count(count) => count,
             Extent::For(duration) => per_s.saturating_mul(duration.as_secs() + COOL_DOWN_USUAL.as_secs()),
             Extent::File => 0,
         };
-        per_s.saturating_mul(before).saturating_add(of_ramp).saturating_add(measured)
+        per_s.saturating_mul(before).max(self.warmup_count).saturating_add(of_ramp).saturating_add(measured)
     }
 }
 
@@ -358,6 +375,9 @@ mod tests {
             pace,
             extent,
             warmup: Duration::from_secs(seconds),
+            warmup_count: 0,
+            prepared_per_s: 5000,
+            settle: None,
             streams_per_frontend: 1,
             gateways: None,
             frontends: Frontends::All,
@@ -376,6 +396,6 @@ mod tests {
         assert_eq!(plan(open, Extent::Count(7), 0).envelopes_needed(), 7);
         assert_eq!(plan(closed, Extent::Count(7), 0).envelopes_needed(), 7);
         assert_eq!(plan(closed, Extent::Count(u64::MAX), 1).envelopes_needed(), u64::MAX);
-        assert_eq!(plan(closed, for_ten, 1).envelopes_needed(), PREPARED_PER_S * (2 + 10 + 1));
+        assert_eq!(plan(closed, for_ten, 1).envelopes_needed(), 5000 * (2 + 10 + 1));
     }
 }

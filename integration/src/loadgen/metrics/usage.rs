@@ -27,6 +27,10 @@ pub(crate) struct Memory {
 pub(crate) struct Usage {
     pub(crate) cpu: CpuTime,
     pub(crate) memory: Memory,
+    /// Bytes that it has caused to be written to storage; none if the system does not tell.
+    pub(crate) written_bytes: Option<u64>,
+    /// See [`Self::with_waiting`].
+    pub(crate) waiting: Option<Duration>,
 }
 
 impl Usage {
@@ -37,7 +41,19 @@ impl Usage {
     pub(crate) fn of(pid: u32) -> anyhow::Result<Self> {
         let cpu = parse_stat(&read(&format!("/proc/{pid}/stat"))?).context("/proc/PID/stat")?;
         let memory = parse_status(&read(&format!("/proc/{pid}/status"))?).context("/proc/PID/status")?;
-        Ok(Self { cpu, memory })
+        let written_bytes = read(&format!("/proc/{pid}/io")).ok().and_then(|text| parse_io(&text));
+        Ok(Self { cpu, memory, written_bytes, waiting: None })
+    }
+
+    /// The same with the time that its living threads were ready to run and had no processor. That takes a file for
+    /// each thread, so the time line does without.
+    ///
+    /// # Errors
+    /// There is no such process.
+    pub(crate) fn with_waiting(pid: u32) -> anyhow::Result<Self> {
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        let waits = threads.filter_map(|it| parse_schedstat(&fs::read_to_string(it.path().join("schedstat")).ok()?));
+        Ok(Self { waiting: waits.reduce(Duration::saturating_add), ..Self::of(pid)? })
     }
 }
 
@@ -91,6 +107,15 @@ fn parse_status(text: &str) -> Option<Memory> {
         kibibytes.checked_mul(1024)
     };
     Some(Memory { resident_bytes: bytes("VmRSS:")?, resident_bytes_max: bytes("VmHWM:")? })
+}
+
+fn parse_io(text: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix("write_bytes:"))?.trim().parse().ok()
+}
+
+/// Nanoseconds on a processor, nanoseconds in a run queue, time slices.
+fn parse_schedstat(text: &str) -> Option<Duration> {
+    text.split_ascii_whitespace().nth(1)?.parse().ok().map(Duration::from_nanos)
 }
 
 /// User, nice, system, then idle and waiting for disks, then interrupts and time that the host took away.
@@ -164,6 +189,13 @@ mod tests {
         assert_eq!(parse_status(text), Some(Memory { resident_bytes: 1 << 20, resident_bytes_max: 2 << 20 }));
         assert_eq!(parse_status("VmHWM: 1 kB\n"), None);
         assert_eq!(parse_status("VmHWM: 1 kB\nVmRSS: many kB\n"), None);
+    }
+
+    #[test]
+    fn writes_to_storage_and_waits_for_a_processor_are_found() {
+        assert_eq!(parse_io("wchar: 9\nwrite_bytes: 4096\ncancelled_write_bytes: 7\n"), Some(4096));
+        assert_eq!(parse_schedstat("500 70 3\n"), Some(Duration::from_nanos(70)));
+        assert_eq!((parse_io("wchar: 9\n"), parse_schedstat("500")), (None, None));
     }
 
     #[test]

@@ -142,7 +142,8 @@ impl fmt::Display for ProcessCost {
             f,
             "{:.2} processors, {:.0} MiB (at most {:.0})",
             self.processors, self.resident_mib, self.resident_max_mib
-        )
+        )?;
+        self.written_bytes_per_envelope.map_or(Ok(()), |bytes| write!(f, ", {bytes:.0} B/envelope to disk"))
     }
 }
 

@@ -25,7 +25,7 @@ impl Snapshot {
         Ok(Self {
             at: Instant::now(),
             own: Usage::of(std::process::id())?,
-            nodes: processes.iter().map(|process| Usage::of(process.pid).ok()).collect(),
+            nodes: processes.iter().map(|process| Usage::with_waiting(process.pid).ok()).collect(),
             machine_busy: usage::machine_busy().ok(),
         })
     }
@@ -53,6 +53,8 @@ impl Measured {
     fn cost(&self, process: NamedProcess, from: &Usage, until: &Usage, envelopes: u64) -> ProcessCost {
         let used: CpuTime = until.cpu - from.cpu;
         let per_envelope = |time: Duration| (envelopes > 0).then(|| time.as_secs_f64() * 1e6 / envelopes as f64);
+        let waiting = until.waiting.zip(from.waiting).map(|(until, from)| until.saturating_sub(from));
+        let written = until.written_bytes.zip(from.written_bytes).map(|(until, from)| until.saturating_sub(from));
         let mut cost = ProcessCost {
             name: process.name,
             pid: process.pid,
@@ -60,6 +62,8 @@ impl Measured {
             cpu_us_per_envelope: per_envelope(used.total()),
             user_us_per_envelope: per_envelope(used.user),
             system_us_per_envelope: per_envelope(used.system),
+            waiting_us_per_envelope: waiting.and_then(per_envelope),
+            written_bytes_per_envelope: written.filter(|_| envelopes > 0).map(|bytes| bytes as f64 / envelopes as f64),
             ..ProcessCost::default()
         };
         cost.set_memory(until.memory);
@@ -101,6 +105,8 @@ mod tests {
     fn snapshot(at: Instant, user_ms: u64, busy_ms: u64) -> Snapshot {
         let used = |user_ms: u64| Usage {
             cpu: CpuTime { user: Duration::from_millis(user_ms), system: Duration::from_millis(user_ms / 2) },
+            written_bytes: Some(user_ms * 10),
+            waiting: Some(Duration::from_millis(user_ms / 4)),
             ..Usage::default()
         };
         Snapshot {
@@ -127,6 +133,7 @@ mod tests {
         let own = measured.own(1000);
         assert_eq!(own.cpu_us_per_envelope, Some(300.0));
         assert_eq!((own.user_us_per_envelope, own.system_us_per_envelope), (Some(200.0), Some(100.0)));
+        assert_eq!((own.written_bytes_per_envelope, own.waiting_us_per_envelope), (Some(2.0), Some(50.0)));
         assert!((own.processors - 0.15).abs() < 1e-9);
         let (nodes, absent) = measured.nodes(&[process("o1"), process("o2")], 1000);
         assert_eq!(

@@ -17,6 +17,7 @@ use fabric_proto::common::Block;
 use frontend_client::message::Bodies;
 use frontend_shim::channels::{Channel, Channels};
 use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
+use futures::future::join_all;
 use mod_smart::Limits;
 use prost::Message as _;
 use replica_host::net::directory::Directory;
@@ -83,7 +84,11 @@ impl DirectFrontend {
                 let seconds = OPENING_PATIENCE.as_secs();
                 format!("channel {id}: not enough nodes let a frontend of this process in within {seconds} s")
             })?;
-            wait_until_caught_up(channel).await;
+        }
+        // Together, because each takes a while even if it has nothing to collect.
+        join_all(self.channels.iter().map(|channel| wait_until_caught_up(channel))).await;
+        for channel in &self.channels {
+            let id = channel.id();
             let last = channel.ledger().certified_height() - 1;
             let block =
                 channel.ledger().read(last)?.with_context(|| format!("channel {id}: block {last} is missing"))?;
