@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use blockcutter::Level;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 /// Measure the ordering service: against its targets, as the thesis did, as it grows, and against itself.
@@ -56,12 +57,15 @@ pub struct TargetsArgs {
     /// Runs of each, of which the median counts
     #[arg(long, value_name = "N", default_value_t = RUNS_USUAL, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub runs: u32,
-    /// Seconds of a run; those of the whole system are six times as long
+    /// Seconds of a run; those with full de-duplication memories are five times as long
     #[arg(long, value_name = "SECONDS", default_value_t = SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
     /// Consensus instances that may be open at once, in the rows of this service
     #[arg(long, value_name = "ALPHA", default_value_t = WINDOW_USUAL, value_parser = clap::value_parser!(u64).range(1..=32))]
     pub window: u64,
+    /// The level of this service's networks, except in rows that name the highest [default: that of the nodes]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(Level::HIGHEST.0)))]
+    pub level: Option<u16>,
     /// Also what takes many minutes: the memory over ten million envelopes
     #[arg(long)]
     pub long: bool,
@@ -77,6 +81,9 @@ pub struct TargetsArgs {
     /// Also write a page to look at
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
+    /// Also write it as a Markdown table
+    #[arg(long, value_name = "FILE")]
+    pub markdown: Option<PathBuf>,
     /// Where networks live.
     #[command(flatten)]
     pub place: Place,
@@ -185,11 +192,13 @@ impl Default for TargetsArgs {
             runs: RUNS_USUAL,
             seconds: SECONDS_USUAL,
             window: WINDOW_USUAL,
+            level: None,
             long: false,
             list: false,
             json: None,
             csv: None,
             html: None,
+            markdown: None,
             place: Place::default(),
         }
     }
@@ -220,7 +229,7 @@ mod tests {
         for line in [
             "targets",
             "targets --only idle --only latency --runs 1 --seconds 2 --json a --csv b --html c --dir /data",
-            "targets --long --window 4",
+            "targets --long --window 4 --level 2 --markdown m",
             "lan --quick --json a --html b",
             "lan --payload real --window 16",
             "scale --only nodes --only ledger --html b",
@@ -233,6 +242,8 @@ mod tests {
             "",
             "targets --runs 0",
             "targets --seconds 0",
+            "targets --level 0",
+            "targets --level 99",
             "scale --window 0",
             "lan --payload other",
             "scale --only weather",

@@ -162,6 +162,7 @@ async fn measure_again(args: &CompareArgs, before: &TargetsTable) -> anyhow::Res
     let args = TargetsArgs {
         only,
         window: windows.max().unwrap_or(WINDOW_USUAL),
+        level: before.level,
         runs: args.runs,
         seconds: args.seconds,
         place: args.place.clone(),

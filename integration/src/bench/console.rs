@@ -103,7 +103,8 @@ pub(super) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),
-        _ => format!("{value:.2}"),
+        size if size >= 1.0 => format!("{value:.2}"),
+        _ => format!("{value:.3}"),
     }
 }
 
@@ -158,6 +159,6 @@ mod tests {
 
     #[test]
     fn three_digits_are_enough() {
-        assert_eq!([1234.6, 99.46, 9.876, 0.001].map(number), ["1235", "99.5", "9.88", "0.00"]);
+        assert_eq!([1234.6, 99.46, 9.876, 0.001].map(number), ["1235", "99.5", "9.88", "0.001"]);
     }
 }

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::loadgen::child::ChildLoad;
-use crate::loadgen::{ProcessCost, Report};
+use crate::loadgen::{ProcessCost, Report, Submit};
 
 /// Whom to load.
 #[derive(Clone, Debug)]
@@ -36,7 +36,15 @@ pub(super) struct LoadPlan {
     pub(super) is_to_one_endpoint: bool,
     /// Broadcast streams to each endpoint.
     pub(super) streams: usize,
+    /// New streams for each envelope instead, as gateways open them.
+    pub(super) submit: Option<Submit>,
+    /// How many such gateways.
+    pub(super) peers: usize,
     pub(super) receivers: usize,
+    /// The warm-up lasts until so many envelopes are delivered.
+    pub(super) warmup_count: Option<u64>,
+    /// Envelopes per second to sign in advance for a closed loop, if an earlier run tells.
+    pub(super) expected_rate: Option<u64>,
     pub(super) extent: Extent,
 }
 
@@ -82,7 +90,11 @@ impl LoadPlan {
         pace: Pace::Outstanding(50),
         is_to_one_endpoint: false,
         streams: 1,
+        submit: None,
+        peers: 4,
         receivers: 1,
+        warmup_count: None,
+        expected_rate: None,
         extent: Extent::Seconds(1),
     };
 
@@ -96,7 +108,21 @@ impl LoadPlan {
 
     /// How envelopes follow one another, in words.
     pub(super) fn describe_pace(&self) -> String {
+        let (pace, peers) = (self.describe_loop(), self.peers);
+        let to = match self.submit {
+            Some(Submit::All) => "sent to all",
+            Some(Submit::One) => "sent once",
+            None => return pace,
+        };
+        let by = if peers == 1 { "one peer".to_owned() } else { format!("{peers} peers") };
+        format!("{pace}, {to} by {by} with new streams for each envelope")
+    }
+
+    fn describe_loop(&self) -> String {
         match self.pace {
+            Pace::Outstanding(count) if self.submit.is_some() => {
+                format!("closed loop, at most {count} envelopes of each peer on their way")
+            }
             Pace::Outstanding(count) => {
                 let streams = match (self.is_to_one_endpoint, self.streams) {
                     (true, 1) => "one stream".to_owned(),
@@ -138,7 +164,15 @@ impl LoadPlan {
                 }
             }
         }
-        give("--streams", &self.streams);
+        if let Some(submit) = self.submit {
+            give("--submit", &if submit == Submit::All { "all" } else { "one" });
+            give("--peers", &self.peers);
+        } else {
+            give("--streams", &self.streams);
+        }
+        if let (Some(rate), Pace::Outstanding(_)) = (self.expected_rate, self.pace) {
+            give("--expected-rate", &rate);
+        }
         match self.pace {
             Pace::Outstanding(count) => give("--outstanding", &count),
             Pace::PerSecond(rate) => give("--rate", &rate),
@@ -147,14 +181,19 @@ impl LoadPlan {
             Extent::Seconds(seconds) => give("--for", &seconds),
             Extent::Count(count) => give("--count", &count),
         }
-        give("--warmup", &WARMUP_S);
+        let is_short = matches!(self.extent, Extent::Seconds(..=SHORT_S));
+        give("--warmup", &if is_short { SHORT_WARMUP_S } else { WARMUP_S });
+        if let Some(count) = self.warmup_count {
+            give("--warmup-count", &count);
+        }
+        give("--settle-ms", &SETTLE_MS);
         arguments
     }
 
     fn patience(&self) -> Duration {
         match self.extent {
-            Extent::Seconds(seconds) => Duration::from_secs(seconds) + PATIENCE,
-            Extent::Count(_) => COUNT_PATIENCE,
+            Extent::Seconds(seconds) if self.warmup_count.is_none() => Duration::from_secs(seconds) + PATIENCE,
+            Extent::Seconds(_) | Extent::Count(_) => COUNT_PATIENCE,
         }
     }
 }
@@ -171,19 +210,22 @@ impl fmt::Display for Content {
 impl Outcome {
     /// Mean over the nodes of the processor time for each envelope, microseconds.
     pub(super) fn node_cost(&self) -> Option<f64> {
-        let costs = self.costs_of('o');
-        if costs.is_empty() { None } else { Some(costs.iter().sum::<f64>() / costs.len() as f64) }
+        self.node_mean(|node| node.cpu_us_per_envelope)
+    }
+
+    /// Mean over the nodes that have such a figure.
+    pub(super) fn node_mean(&self, of: impl Fn(&ProcessCost) -> Option<f64>) -> Option<f64> {
+        let figures: Vec<f64> = self.processes('o').filter_map(of).collect();
+        if figures.is_empty() { None } else { Some(figures.iter().sum::<f64>() / figures.len() as f64) }
     }
 
     /// Of all frontends of their own together: each envelope is admitted by one of them.
     pub(super) fn frontend_cost(&self) -> Option<f64> {
-        let costs = self.costs_of('f');
-        if costs.is_empty() { None } else { Some(costs.iter().sum()) }
+        self.processes('f').filter_map(|process| process.cpu_us_per_envelope).reduce(|sum, cost| sum + cost)
     }
 
-    fn costs_of(&self, kind: char) -> Vec<f64> {
-        let named = |process: &&ProcessCost| process.name.starts_with(kind);
-        self.report.nodes.iter().filter(named).filter_map(|process| process.cpu_us_per_envelope).collect()
+    fn processes(&self, kind: char) -> impl Iterator<Item = &ProcessCost> {
+        self.report.nodes.iter().filter(move |process| process.name.starts_with(kind))
     }
 
     /// Envelopes delivered in a second.
@@ -217,6 +259,11 @@ pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyh
 }
 
 const WARMUP_S: u64 = 2;
+/// A load of at most [`SHORT_S`] warms up for this long.
+const SHORT_WARMUP_S: u64 = 1;
+const SHORT_S: u64 = 3;
+/// A load finds duplicates while it runs, so there is little to wait for afterwards.
+const SETTLE_MS: u64 = 50;
 /// Signing beforehand and waiting for the last envelopes take as long as the machine is slow.
 const PATIENCE: Duration = Duration::from_secs(300);
 const COUNT_PATIENCE: Duration = Duration::from_secs(3 * 3600);
@@ -250,6 +297,7 @@ mod tests {
             streams: 2,
             receivers: 3,
             extent: Extent::Seconds(4),
+            ..LoadPlan::USUAL
         }
     }
 
@@ -268,6 +316,9 @@ mod tests {
             LoadPlan { is_to_one_endpoint: true, pace: Pace::PerSecond(1000), extent: Extent::Count(50), ..plan() };
         let args = parsed(&one);
         assert_eq!((args.endpoints.len(), args.rate, args.count, args.outstanding), (1, Some(1000), Some(50), None));
+        let args = parsed(&LoadPlan { submit: Some(Submit::All), expected_rate: Some(7), ..plan() });
+        assert_eq!((args.submit, args.peers.map(usize::from), args.expected_rate), (Some(Submit::All), Some(4), 7));
+        assert_eq!(parsed(&LoadPlan { warmup_count: Some(5), expected_rate: Some(7), ..one }).warmup_count, 5);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use blockcutter::Level;
 use frontend_shim::process::status;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::dev::{ProcessEntry, VerificationOption};
@@ -12,6 +13,7 @@ use super::bare;
 use super::load::Target;
 use crate::dev_network::run::DevRun;
 use crate::ports::free_ports;
+use crate::site::{section, wait_until};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NetworkPlan {
@@ -22,6 +24,8 @@ pub(super) struct NetworkPlan {
     pub(super) block_envelopes_max: u32,
     /// Consensus instances that may be open at once.
     pub(super) window: u64,
+    /// None for the nodes' default.
+    pub(super) level: Option<Level>,
     pub(super) verification: VerificationOption,
     /// Nodes serve no clients. The load generator is a frontend, or sends to one.
     pub(super) is_bare: bool,
@@ -38,6 +42,7 @@ impl NetworkPlan {
         frontends: 0,
         block_envelopes_max: 100,
         window: WINDOW_USUAL,
+        level: None,
         verification: VerificationOption::Frontends,
         is_bare: false,
     };
@@ -58,7 +63,8 @@ impl NetworkPlan {
             ("--batch-timeout", format!("{BLOCK_TIMEOUT_MS}ms")),
             ("--verification", word(self.verification).to_owned()),
         ];
-        options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
+        let level = self.level.map(|level| ("--level", level.to_string()));
+        options.into_iter().chain(level).flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 }
 
@@ -73,7 +79,22 @@ impl DevProcess {
         if plan.is_bare {
             bare::restart(&mut run).await?;
         }
-        Ok(Self(run))
+        let network = Self(run);
+        if let Some(level) = plan.level {
+            wait_until(&format!("every node is at level {level}"), async || Ok(network.is_at(level).await)).await?;
+        }
+        Ok(network)
+    }
+
+    async fn is_at(&self, level: Level) -> bool {
+        for node in &self.0.file.nodes {
+            // A node that was just restarted does not answer yet.
+            let Ok(report) = status::fetch(&node.status_socket).await else { return false };
+            if !section(&report, "levels").is_ok_and(|levels| levels[0]["level"] == level.0) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Where files of a measurement may be put.

@@ -54,14 +54,6 @@ impl StockKind {
         }
     }
 
-    /// Names of the rows: cost, throughput, latency.
-    pub(super) const fn rows(self) -> [&'static str; 3] {
-        match self {
-            Self::SmartBft => ["smartbft-cost", "smartbft-rate", "smartbft-p50"],
-            Self::Etcdraft => ["etcdraft-cost", "etcdraft-rate", "etcdraft-p50"],
-        }
-    }
-
     pub(super) const fn nodes(self) -> u16 {
         match self {
             Self::SmartBft => 4,

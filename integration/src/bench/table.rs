@@ -29,7 +29,10 @@ pub struct TargetsTable {
     /// How fast that was meanwhile; older files do not say.
     #[serde(default)]
     pub yardsticks: Option<Yardsticks>,
-    /// In the order in which they were measured.
+    /// The level that was asked for, for rows without one of their own; none for the nodes' default.
+    #[serde(default)]
+    pub level: Option<u16>,
+    /// The ratios, then the measured figures.
     pub rows: Vec<Row>,
     /// What was not measured, and why.
     pub skipped: Vec<String>,
@@ -72,6 +75,12 @@ pub enum Unit {
     Percent,
     /// Mebibytes.
     MiB,
+    /// Bytes for each envelope delivered.
+    BytesPerEnvelope,
+    /// One figure divided by another of the same run.
+    Ratio,
+    /// Processor time for each envelope, in P-256 verifications on the same machine.
+    Verifications,
 }
 
 /// What is promised of a median.
@@ -103,6 +112,12 @@ pub struct Conditions {
     pub durability: String,
     /// Consensus instances open at once (alpha), if known.
     pub instances_open_max: Option<u64>,
+    /// The level of the group; none for the nodes' default.
+    #[serde(default)]
+    pub level: Option<u16>,
+    /// Channels that share the load; none for one.
+    #[serde(default)]
+    pub channels: Option<u16>,
     /// Where the frontends are.
     pub frontends: String,
     /// Deliver streams.
@@ -136,6 +151,7 @@ impl TargetsTable {
             profile: own_folder(),
             machine: MachineFacts::this(),
             yardsticks: None,
+            level: None,
             rows: Vec::new(),
             skipped: Vec::new(),
         }
@@ -187,6 +203,9 @@ impl fmt::Display for Unit {
             Self::Milliseconds => "ms",
             Self::Percent => "%",
             Self::MiB => "MiB",
+            Self::BytesPerEnvelope => "B/envelope",
+            Self::Ratio => "ratio",
+            Self::Verifications => "V",
         })
     }
 }
@@ -202,6 +221,12 @@ impl fmt::Display for Conditions {
         write!(f, "{verification}; {durability}; ")?;
         if let Some(alpha) = self.instances_open_max {
             write!(f, "window alpha {alpha}; ")?;
+        }
+        if let Some(level) = self.level {
+            write!(f, "level {level}; ")?;
+        }
+        if let Some(channels) = self.channels {
+            write!(f, "{channels} channels; ")?;
         }
         write!(f, "{frontends}; {receivers}; {pace}")
     }
@@ -240,6 +265,8 @@ pub(super) mod tests {
                 verification: "by the frontend".to_owned(),
                 durability: "synced".to_owned(),
                 instances_open_max: Some(1),
+                level: None,
+                channels: None,
                 frontends: "1 process".to_owned(),
                 receivers: "1 Deliver stream".to_owned(),
                 pace: "closed loop".to_owned(),

@@ -1,13 +1,21 @@
 //! `bench targets`: the medians of several runs of every scenario.
+//!
+//! A run goes through all scenarios once, and every second run does so backwards. The two figures of a ratio are
+//! therefore taken close in time, and neither always comes first.
 
-use std::path::PathBuf;
+mod markdown;
+mod ratios;
+
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use blockcutter::Level;
 
+use self::ratios::{Ratio, Sample};
 use super::args::{Place, TargetsArgs};
 use super::console;
 use super::html;
-use super::load::{self, Outcome};
+use super::load::{self, LoadPlan, Outcome};
 use super::network::DevProcess;
 use super::numbers::Spread;
 use super::scenarios::{self, Scenario, System};
@@ -16,6 +24,21 @@ use super::table::{Row, TargetsTable};
 use super::yardsticks::{Measured, Yardsticks};
 use crate::result_files::{write_json, write_text};
 
+/// A scenario, and what its runs have shown so far.
+struct Series {
+    scenario: Scenario,
+    rows: Vec<Row>,
+    samples: Vec<Sample>,
+    /// The highest throughput of any of its loads.
+    rate_max: Option<f64>,
+}
+
+/// A network that is stopped when this is dropped.
+enum Running {
+    Ours(Box<DevProcess>),
+    Stock(Box<StockOrderers>),
+}
+
 /// Measures and says what came out. Gives whether every target is met.
 ///
 /// # Errors
@@ -23,8 +46,11 @@ use crate::result_files::{write_json, write_text};
 pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
     if args.list {
         for scenario in scenarios::all() {
-            let rows: Vec<&str> = scenario.figures.iter().map(|figure| figure.name).collect();
+            let rows: Vec<&str> = scenario.figures.iter().map(|figure| figure.name.as_str()).collect();
             println!("{:<18} {}", scenario.name, rows.join(" "));
+        }
+        for ratio in ratios::all() {
+            println!("{:<18} from {}", ratio.name, Vec::from_iter(ratio.operands()).join(" "));
         }
         return Ok(true);
     }
@@ -39,6 +65,9 @@ pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
     if let Some(file) = &args.html {
         write_text(&html::targets(&table), file)?;
     }
+    if let Some(file) = &args.markdown {
+        write_text(&markdown::targets(&table), file)?;
+    }
     Ok(table.is_met())
 }
 
@@ -47,41 +76,91 @@ pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
 /// # Errors
 /// Nothing is called as asked for.
 pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> {
-    let mut table = TargetsTable::empty();
+    let mut table = TargetsTable { level: args.level, ..TargetsTable::empty() };
     let programs = std::env::var_os("FABRIC_BIN").map(PathBuf::from);
-    let dir = args.place.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut measured = Vec::new();
+    let mut all = Vec::new();
     for scenario in chosen(args)? {
         if let Some(why) = why_not(&scenario, args, programs.is_some()) {
             eprintln!("skipped: {}: {why}", scenario.name);
             table.skipped.push(format!("{}: {why}", scenario.name));
-            continue;
+        } else {
+            all.push(Series::new(scenario, args.seconds));
         }
-        let mut rows = scenario.rows(args.seconds);
-        let runs = if scenario.is_long { 1 } else { args.runs };
-        for run in 1..=runs {
-            eprintln!("{} {run}/{runs}", scenario.name);
-            measured.push(Measured::now(&dir)?);
-            match measure_once(&scenario, args, programs.as_ref()).await {
-                Ok(outcomes) => take_figures(&scenario, &mut rows, &outcomes),
-                Err(error) => rows.iter_mut().for_each(|row| row.failures.push(format!("run {run}: {error:#}"))),
-            }
-        }
-        let is_wanted =
-            |row: &Row| args.only.is_empty() || args.only.iter().any(|name| *name == row.name || name == scenario.name);
-        table.rows.extend(rows.into_iter().filter(is_wanted));
+    }
+    let mut measured = Vec::new();
+    for run in 1..=args.runs {
+        measured.extend(measure_run(&mut all, run, args, programs.as_deref()).await?);
     }
     table.yardsticks = Yardsticks::of(&measured);
+    fill(&mut table, &all, args);
     Ok(table)
 }
 
+/// Measures every scenario that is due once. Returns the yardsticks, taken before each network starts.
+async fn measure_run(
+    all: &mut [Series],
+    run: u32,
+    args: &TargetsArgs,
+    programs: Option<&Path>,
+) -> anyhow::Result<Vec<Measured>> {
+    let dir = args.place.dir.clone().unwrap_or_else(std::env::temp_dir);
+    let mut due: Vec<&mut Series> = all.iter_mut().filter(|series| run <= series.scenario.runs_max).collect();
+    if run.is_multiple_of(2) {
+        due.reverse();
+    }
+    let mut measured = Vec::new();
+    for sharing in due.chunk_by_mut(|one, next| one.scenario.shares_network_with(&next.scenario)) {
+        let yardsticks = Measured::now(&dir)?;
+        measured.push(yardsticks);
+        let network = Running::start(sharing[0].scenario.system, &args.place, programs).await;
+        for series in sharing {
+            eprintln!("{} {run}/{}", series.scenario.name, args.runs.min(series.scenario.runs_max));
+            match &network {
+                Ok(network) => match series.load(network, args.seconds).await {
+                    Ok(outcomes) => series.take_figures(&outcomes, run, yardsticks.verification_us),
+                    Err(error) => series.fail(run, &error),
+                },
+                Err(error) => series.fail(run, error),
+            }
+        }
+    }
+    Ok(measured)
+}
+
+/// Enters the ratios, then the measured rows.
+fn fill(table: &mut TargetsTable, all: &[Series], args: &TargetsArgs) {
+    let is_shown = |series: &Series, row: &Row| is_wanted(args, &row.name) || is_wanted(args, series.scenario.name);
+    let shown = |series: &Series| series.rows.iter().filter(|row| is_shown(series, row)).cloned().collect::<Vec<_>>();
+    let rows: Vec<Row> = all.iter().flat_map(shown).collect();
+    let samples: Vec<Sample> = all.iter().flat_map(|series| &series.samples).cloned().collect();
+    for ratio in chosen_ratios(args) {
+        match ratio.row(&rows, &samples) {
+            Some(row) => table.rows.push(row),
+            None => table.skipped.push(format!("{}: a row that it needs is skipped", ratio.name)),
+        }
+    }
+    table.rows.extend(rows);
+}
+
 fn chosen(args: &TargetsArgs) -> anyhow::Result<Vec<Scenario>> {
-    let all = scenarios::all();
-    if let Some(unknown) = args.only.iter().find(|name| !all.iter().any(|scenario| scenario.is_called(name))) {
+    let (all, ratios) = (scenarios::all(), ratios::all());
+    let is_known = |name: &str| all.iter().any(|it| it.is_called(name)) || ratios.iter().any(|it| it.name == name);
+    if let Some(unknown) = args.only.iter().find(|name| !is_known(name)) {
         bail!("--only {unknown}: there is no such row; --list names them");
     }
-    let is_chosen = |scenario: &Scenario| args.only.is_empty() || args.only.iter().any(|name| scenario.is_called(name));
-    Ok(all.into_iter().filter(is_chosen).map(|scenario| scenario.with_window(args.window)).collect())
+    let is_chosen = |it: &Scenario| is_wanted(args, it.name) || it.figures.iter().any(|it| is_wanted(args, &it.name));
+    let level = args.level.map(Level);
+    Ok(all.into_iter().filter(is_chosen).map(|scenario| scenario.with_settings(args.window, level)).collect())
+}
+
+fn chosen_ratios(args: &TargetsArgs) -> impl Iterator<Item = Ratio> {
+    ratios::all().into_iter().filter(|ratio| args.only.is_empty() || args.only.iter().any(|name| name == ratio.name))
+}
+
+/// Whether this name is asked for, or a ratio needs it.
+fn is_wanted(args: &TargetsArgs, name: &str) -> bool {
+    let is_operand = chosen_ratios(args).flat_map(|ratio| ratio.operands()).any(|operand| operand == name);
+    args.only.is_empty() || is_operand || args.only.iter().any(|asked| asked == name)
 }
 
 fn why_not(scenario: &Scenario, args: &TargetsArgs, has_programs: bool) -> Option<&'static str> {
@@ -92,53 +171,70 @@ fn why_not(scenario: &Scenario, args: &TargetsArgs, has_programs: bool) -> Optio
     }
 }
 
-async fn measure_once(
-    scenario: &Scenario,
-    args: &TargetsArgs,
-    programs: Option<&PathBuf>,
-) -> anyhow::Result<Vec<Outcome>> {
-    let place: &Place = &args.place;
-    let loads = scenario.loads.iter().map(|load| load.lasting(args.seconds));
-    let mut outcomes = Vec::new();
-    match scenario.system {
-        System::Ours(plan) => {
-            let network = DevProcess::start(&plan, place).await?;
-            let target = network.target()?;
-            for load in loads {
-                outcomes.push(load::run(&target, &load, network.folder()).await?);
+impl Running {
+    async fn start(system: System, place: &Place, programs: Option<&Path>) -> anyhow::Result<Self> {
+        Ok(match system {
+            System::Ours(plan) => Self::Ours(Box::new(DevProcess::start(&plan, place).await?)),
+            System::Stock(kind, block_envelopes_max) => {
+                let programs = programs.context("FABRIC_BIN is needed")?;
+                Self::Stock(Box::new(StockOrderers::start(programs, kind, block_envelopes_max, place).await?))
             }
-        }
-        System::Stock(kind, block_envelopes_max) => {
-            let programs = programs.context("FABRIC_BIN is needed")?;
-            let orderers = StockOrderers::start(programs, kind, block_envelopes_max, place).await?;
-            for load in loads {
-                outcomes.push(load::run(orderers.target(), &load, orderers.folder()).await?);
-            }
+        })
+    }
+
+    async fn load(&self, plan: &LoadPlan) -> anyhow::Result<Outcome> {
+        match self {
+            Self::Ours(network) => load::run(&network.target()?, plan, network.folder()).await,
+            Self::Stock(orderers) => load::run(orderers.target(), plan, orderers.folder()).await,
         }
     }
-    Ok(outcomes)
 }
 
-fn take_figures(scenario: &Scenario, rows: &mut [Row], outcomes: &[Outcome]) {
-    for (row, figure) in rows.iter_mut().zip(&scenario.figures) {
-        match (figure.of)(outcomes).filter(|value| value.is_finite()) {
-            Some(value) => {
-                eprintln!("  {} {} {}", row.name, console::number(value), row.unit);
-                row.values.push(value);
-            }
-            None => row.failures.push("the load generator gave no such figure".to_owned()),
+impl Series {
+    fn new(scenario: Scenario, seconds: u64) -> Self {
+        Self { rows: scenario.rows(seconds), scenario, samples: Vec::new(), rate_max: None }
+    }
+
+    async fn load(&self, network: &Running, seconds: u64) -> anyhow::Result<Vec<Outcome>> {
+        // Too many signatures in advance prolong the run, and too few take processor time from the orderers.
+        let expected_rate = self.rate_max.map(|rate| rate as u64);
+        let mut outcomes = Vec::new();
+        for load in &self.scenario.loads {
+            outcomes.push(network.load(&LoadPlan { expected_rate, ..load.lasting(seconds) }).await?);
         }
-        row.spread = Spread::of(&row.values);
-        for Outcome { report, .. } in outcomes {
-            row.failures.extend(report.failures.iter().cloned());
-            let of = &mut row.circumstances;
-            of.envelope_bytes = report.conditions.envelope_bytes;
-            of.envelopes_per_block = report.rates.envelopes_per_block;
-            let (before, others) = (report.machine.load_average_before, report.machine.processors_used_by_others);
-            of.load_average_before = of.load_average_before.max(before.unwrap_or(0.0));
-            of.processors_used_by_others = of.processors_used_by_others.max(others.unwrap_or(0.0));
+        Ok(outcomes)
+    }
+
+    fn fail(&mut self, run: u32, error: &anyhow::Error) {
+        eprintln!("  failed: {error:#}");
+        self.rows.iter_mut().for_each(|row| row.failures.push(format!("run {run}: {error:#}")));
+    }
+
+    fn take_figures(&mut self, outcomes: &[Outcome], run: u32, verification_us: f64) {
+        self.rate_max = outcomes.iter().map(Outcome::delivered_per_s).chain(self.rate_max).reduce(f64::max);
+        for (row, figure) in self.rows.iter_mut().zip(&self.scenario.figures) {
+            match (figure.measure.of)(outcomes).filter(|value| value.is_finite()) {
+                Some(value) => {
+                    eprintln!("  {} {} {}", row.name, console::number(value), row.unit);
+                    row.values.push(value);
+                    self.samples.push(Sample { row: row.name.clone(), run, value, verification_us });
+                }
+                None => row.failures.push("the load generator gave no such figure".to_owned()),
+            }
+            row.spread = Spread::of(&row.values);
+            outcomes.iter().for_each(|outcome| take_circumstances(row, outcome));
         }
     }
+}
+
+fn take_circumstances(row: &mut Row, Outcome { report, .. }: &Outcome) {
+    row.failures.extend(report.failures.iter().cloned());
+    let of = &mut row.circumstances;
+    of.envelope_bytes = report.conditions.envelope_bytes;
+    of.envelopes_per_block = report.rates.envelopes_per_block;
+    let (before, others) = (report.machine.load_average_before, report.machine.processors_used_by_others);
+    of.load_average_before = of.load_average_before.max(before.unwrap_or(0.0));
+    of.processors_used_by_others = of.processors_used_by_others.max(others.unwrap_or(0.0));
 }
 
 #[cfg(test)]
@@ -179,9 +275,27 @@ pub(super) mod tests {
             |only: &[&str]| chosen(&args(only)).unwrap().iter().map(|scenario| scenario.name).collect::<Vec<_>>();
         assert_eq!(names(&["frontend-admits", "idle"]), ["real-frontends", "idle"]);
         assert_eq!(names(&["latency"]), ["latency"]);
+        assert_eq!(names(&["all-vs-etcdraft"]), ["etcdraft-once", "all"]);
         assert_eq!(names(&[]).len(), scenarios::all().len());
         let error = chosen(&args(&["idle", "weather"])).unwrap_err().to_string();
         assert_eq!(error, "--only weather: there is no such row; --list names them");
+    }
+
+    #[test]
+    fn a_level_holds_for_scenarios_without_their_own() {
+        let scenarios = chosen(&TargetsArgs { level: Some(2), ..args(&["etcdraft", "once", "highest"]) }).unwrap();
+        let levels: Vec<_> = scenarios.iter().map(|scenario| scenario.rows(1)[0].conditions.level).collect();
+        assert_eq!(levels, [None, Some(2), Some(Level::HIGHEST.0)]);
+    }
+
+    #[test]
+    fn a_ratio_comes_with_its_operands_or_is_skipped() {
+        let args = args(&["all-vs-once", "all-vs-etcdraft"]);
+        let ours = chosen(&args).unwrap().into_iter().filter(|scenario| why_not(scenario, &args, false).is_none());
+        let mut table = TargetsTable::empty();
+        fill(&mut table, &Vec::from_iter(ours.map(|scenario| Series::new(scenario, 1))), &args);
+        assert_eq!(Vec::from_iter(table.rows.iter().map(|row| &row.name)), ["all-vs-once", "once-rate", "all-rate"]);
+        assert_eq!(table.skipped, ["all-vs-etcdraft: a row that it needs is skipped"]);
     }
 
     #[test]
@@ -199,7 +313,7 @@ pub(super) mod tests {
     #[test]
     fn figures_and_failures_of_all_runs_come_into_the_rows() {
         let scenario = scenarios::all().into_iter().find(|scenario| scenario.name == "latency").unwrap();
-        let mut rows = scenario.rows(10);
+        let mut series = Series::new(scenario, 10);
         for (p50_ms, load, failures) in [(9.0, 0.5, vec![]), (7.0, 2.0, vec!["lost".to_owned()]), (8.0, 1.0, vec![])] {
             let mut report = Report {
                 latency: Percentiles { p50_ms, p99_ms: 30.0, ..Percentiles::default() },
@@ -207,8 +321,9 @@ pub(super) mod tests {
                 ..report()
             };
             report.machine.load_average_before = Some(load);
-            take_figures(&scenario, &mut rows, &[Outcome { report, json: json!({}) }]);
+            series.take_figures(&[Outcome { report, json: json!({}) }], 1, 50.0);
         }
+        let rows = series.rows;
         assert_eq!(rows[0].spread, Some(Spread { median: 8.0, min: 7.0, max: 9.0 }));
         assert_eq!((&rows[0].values[..], &rows[1].values[..]), (&[9.0, 7.0, 8.0][..], &[30.0; 3][..]));
         assert_eq!((rows[0].failures.len(), rows[0].circumstances.load_average_before), (1, 2.0));
@@ -217,8 +332,9 @@ pub(super) mod tests {
     #[test]
     fn a_figure_that_is_not_there_is_a_failure() {
         let scenario = scenarios::all().into_iter().find(|scenario| scenario.name == "opaque-40").unwrap();
-        let mut rows = scenario.rows(10);
-        take_figures(&scenario, &mut rows, &[Outcome { report: report(), json: json!({}) }]);
+        let mut series = Series::new(scenario, 10);
+        series.take_figures(&[Outcome { report: report(), json: json!({}) }], 1, 50.0);
+        let rows = series.rows;
         assert!(rows[0].values.is_empty() && rows[0].failures.len() == 1);
     }
 }

@@ -31,7 +31,7 @@ pub struct Yardsticks {
 /// One measurement of each, microseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measured {
-    verification_us: f64,
+    pub(super) verification_us: f64,
     synced_write_us: f64,
 }
 

@@ -1,0 +1,204 @@
+//! Every scenario of `bench targets`, in the order of a run.
+//!
+//! Scenarios whose rows form a ratio stand close together, so that the machine drifts little between them.
+
+use blockcutter::Level;
+use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use orderer_node::dev::VerificationOption;
+
+use super::measures::{COST, DISK, FRONTEND_COST, GROWTH, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE, WAITING};
+use super::{Figure, Scenario, System};
+use crate::bench::load::{Content, Extent, LoadPlan, Pace};
+use crate::bench::network::NetworkPlan;
+use crate::bench::stock::StockKind::{Etcdraft, SmartBft};
+use crate::bench::table::Goal::{self, AtLeast, AtMost};
+use crate::loadgen::Submit;
+
+/// Everything that there is to measure.
+pub(in crate::bench) fn all() -> Vec<Scenario> {
+    [saturation(), smartbft(), paced(), alone(), costs(), standalone(), long()].concat()
+}
+
+fn saturation() -> Vec<Scenario> {
+    let (ours, etcdraft) = (System::Ours(DEFAULT), System::Stock(Etcdraft, 100));
+    let highest = System::Ours(NetworkPlan { level: Some(Level::HIGHEST), ..DEFAULT });
+    let frontends = System::Ours(NetworkPlan::USUAL);
+    vec![
+        new("etcdraft", "etcdraft, long-lived streams", etcdraft, BUSY).with(&[COST, RATE, P50]),
+        new("etcdraft-once", "etcdraft, sent once", etcdraft, once(BUSY)).with(&[RATE, COST, DISK]),
+        new("system-nodes", "long-lived streams", ours, BUSY)
+            .with_target("system-nodes", RATE, AtLeast(5_600.0))
+            .with(&[COST]),
+        new("once", "sent once", ours, once(BUSY)).with(&[RATE, COST, DISK]),
+        new("all", "sent to all", ours, to_all(BUSY)).with(&[RATE, COST, DISK]),
+        new("steady", "1,000/s in blocks of 100, sent once", ours, once(PACED)).with(&[COST]),
+        new("highest", "sent once, highest level", highest, once(BUSY)).with(&[RATE, COST, DISK]).at_most(FEW_RUNS),
+        new("system-frontends", "long-lived streams, only the frontend verifies", frontends, BUSY).with_target(
+            "system-frontends",
+            RATE,
+            AtLeast(12_000.0),
+        ),
+    ]
+}
+
+fn smartbft() -> Vec<Scenario> {
+    let system = System::Stock(SmartBft, 100);
+    // A follower holds an envelope for seconds before it forwards it, so a short window would see none arrive.
+    let long = LoadPlan { extent: Extent::Seconds(LONG_TIMES), ..once(BUSY) };
+    vec![
+        new("smartbft", "SmartBFT, long-lived streams", system, BUSY).with(&[COST, RATE, P50]).at_most(FEW_RUNS),
+        new("smartbft-all", "SmartBFT, sent to all", system, to_all(BUSY)).with(&[RATE, COST]).at_most(FEW_RUNS),
+        new("smartbft-once", "SmartBFT, sent once", system, long).with(&[RATE, COST]).at_most(1),
+    ]
+}
+
+fn paced() -> Vec<Scenario> {
+    let plan = NetworkPlan { block_envelopes_max: 10, ..DEFAULT };
+    let (ours, single) = (System::Ours(plan), System::Ours(NetworkPlan { nodes: 1, ..plan }));
+    let etcdraft = System::Stock(Etcdraft, 10);
+    let measures = &[P50, P99, COST, WAITING];
+    vec![
+        new("etcdraft-paced", "etcdraft, 1,000/s in blocks of 10, sent once", etcdraft, once(PACED)).with(measures),
+        new("paced-once", "1,000/s in blocks of 10, sent once", ours, once(PACED)).with(measures),
+        new("paced-all", "1,000/s in blocks of 10, sent to all", ours, to_all(PACED)).with(measures),
+        new("single-paced", "a single node, 1,000/s in blocks of 10", single, once(PACED))
+            .with(&[P50, P99])
+            .at_most(FEW_RUNS),
+    ]
+}
+
+fn alone() -> Vec<Scenario> {
+    let plan = NetworkPlan { block_envelopes_max: 1, ..DEFAULT };
+    let (ours, single) = (System::Ours(plan), System::Ours(NetworkPlan { nodes: 1, ..plan }));
+    let etcdraft = System::Stock(Etcdraft, 1);
+    let lone = LoadPlan { pace: Pace::Outstanding(1), peers: 1, ..LoadPlan::USUAL };
+    // Each envelope finds the processors idle, where one that follows at once meets the rest of the last one's work.
+    let light = once(LoadPlan { pace: Pace::PerSecond(40), ..lone });
+    vec![
+        new("etcdraft-light", "etcdraft, 40/s in blocks of 1, sent once", etcdraft, light)
+            .with(&[P50])
+            .at_most(FEW_RUNS),
+        new("etcdraft-alone", "etcdraft, one envelope at a time, sent once", etcdraft, once(lone)).with(&[P50]),
+        new("alone-once", "one envelope at a time, sent once", ours, once(lone)).with(&[P50, WAITING]),
+        new("alone-all", "one envelope at a time, sent to all", ours, to_all(lone)).with(&[P50]),
+        new("light", "40/s in blocks of 1, sent once", ours, light).with(&[P50]).at_most(FEW_RUNS),
+        new("single-alone", "a single node, one envelope at a time", single, once(lone)).with(&[P50]).at_most(FEW_RUNS),
+    ]
+}
+
+fn costs() -> Vec<Scenario> {
+    let opaque = |name, setting, bytes, limit| {
+        let load = LoadPlan { content: Content::Opaque(bytes), pace: Pace::Outstanding(4000), ..LoadPlan::USUAL };
+        new(name, setting, System::Ours(BARE), load).with_target(name, COST, AtMost(limit))
+    };
+    let by_nodes = System::Ours(NetworkPlan { verification: VerificationOption::Full, ..NetworkPlan::ONE_FRONTEND });
+    let by_frontend = System::Ours(NetworkPlan::ONE_FRONTEND);
+    let large = LoadPlan { content: Content::Real(1024), ..BUSY_FRONTEND };
+    let receivers = new("receivers", "1 KiB payload, standalone frontend", by_frontend, large);
+    vec![
+        opaque("opaque-40", "opaque envelopes of 40 B", 40, 5.0),
+        opaque("opaque-1k", "opaque envelopes of 1 KiB", 1024, 7.5),
+        new("real-nodes", "standalone frontend, every node verifies", by_nodes, BUSY_FRONTEND).with_target(
+            "real-nodes",
+            COST,
+            AtMost(VERIFICATION_US + 12.0),
+        ),
+        new("real-frontends", "standalone frontend, which alone verifies", by_frontend, BUSY_FRONTEND)
+            .with_target("real-frontends", COST, AtMost(10.0))
+            .with_target("frontend-admits", FRONTEND_COST, AtMost(VERIFICATION_US + 20.0)),
+        Scenario { loads: vec![large, LoadPlan { receivers: 32, ..large }], ..receivers }.with_target(
+            "receivers",
+            RECEIVERS_SHARE,
+            AtLeast(75.0),
+        ),
+    ]
+}
+
+fn standalone() -> Vec<Scenario> {
+    let system = |block_envelopes_max| System::Ours(NetworkPlan { block_envelopes_max, ..NetworkPlan::ONE_FRONTEND });
+    let lone = LoadPlan { pace: Pace::Outstanding(1), is_to_one_endpoint: true, ..LoadPlan::USUAL };
+    vec![
+        new("latency", "1,000/s in blocks of 10, standalone frontend, which alone verifies", system(10), PACED)
+            .with_target("latency-p50", P50, AtMost(12.0))
+            .with_target("latency-p99", P99, AtMost(40.0)),
+        new("idle", "one envelope at a time, standalone frontend, which alone verifies", system(1), lone).with_target(
+            "idle",
+            P50,
+            AtMost(4.0),
+        ),
+    ]
+}
+
+fn long() -> Vec<Scenario> {
+    let opaque = LoadPlan { content: Content::Opaque(40), pace: Pace::Outstanding(2000), ..LoadPlan::USUAL };
+    let filled = |name, setting, channels: u16| {
+        let system = System::Ours(NetworkPlan { channels, level: Some(Level::HIGHEST), ..BARE });
+        let load = LoadPlan {
+            // Two blocks for each of a hundred channels, and as many with one, so that batches are alike.
+            pace: Pace::Outstanding(20_000),
+            warmup_count: Some(u64::from(channels) * FILLING_ENVELOPES),
+            extent: Extent::Seconds(LONG_TIMES),
+            ..opaque
+        };
+        new(name, setting, system, load).with(&[COST, DISK]).at_most(1)
+    };
+    let many = LoadPlan { extent: Extent::Count(10_000_000), ..opaque };
+    let memory = new("memory", "ten million opaque envelopes", System::Ours(BARE), many);
+    vec![
+        filled("channels-100", "100 channels with full de-duplication memories, opaque 40 B, highest level", 100)
+            .with_target("channels-100-memory", MEMORY, AtMost(400.0)),
+        filled("channels-1", "one channel with a full de-duplication memory, opaque 40 B, highest level", 1),
+        Scenario { is_long: true, ..memory }
+            .with_target("memory-growth", GROWTH, AtMost(5.0))
+            .with_target("memory-max", MEMORY, AtMost(400.0))
+            .at_most(1),
+    ]
+}
+
+fn new(name: &'static str, setting: &'static str, system: System, load: LoadPlan) -> Scenario {
+    Scenario { name, setting, system, loads: vec![load], figures: Vec::new(), runs_max: u32::MAX, is_long: false }
+}
+
+impl Scenario {
+    /// Adds rows without a target, named after the scenario.
+    fn with(mut self, measures: &[Measure]) -> Self {
+        for &measure in measures {
+            self.figures.push(Figure { name: format!("{}-{}", self.name, measure.suffix), measure, goal: None });
+        }
+        self
+    }
+
+    fn with_target(mut self, name: &str, measure: Measure, goal: Goal) -> Self {
+        self.figures.push(Figure { name: name.to_owned(), measure, goal: Some(goal) });
+        self
+    }
+
+    fn at_most(self, runs_max: u32) -> Self {
+        Self { runs_max, ..self }
+    }
+}
+
+const fn once(load: LoadPlan) -> LoadPlan {
+    LoadPlan { submit: Some(Submit::One), ..load }
+}
+
+const fn to_all(load: LoadPlan) -> LoadPlan {
+    LoadPlan { submit: Some(Submit::All), ..load }
+}
+
+/// The settings that a node has by default: an embedded frontend, and every node verifies.
+const DEFAULT: NetworkPlan = NetworkPlan { verification: VerificationOption::Full, ..NetworkPlan::USUAL };
+const BARE: NetworkPlan = NetworkPlan { is_bare: true, ..NetworkPlan::USUAL };
+/// Enough on their way that blocks fill and no node waits. The first ones come in one burst, which is not measured.
+const BUSY: LoadPlan = LoadPlan { pace: Pace::Outstanding(250), warmup_count: Some(1000), ..LoadPlan::USUAL };
+/// The same through one endpoint.
+const BUSY_FRONTEND: LoadPlan = LoadPlan { streams: 4, ..BUSY };
+const PACED: LoadPlan = LoadPlan { pace: Pace::PerSecond(1000), ..LoadPlan::USUAL };
+/// One verification of a P-256 signature on the machine that the absolute targets were set on.
+const VERIFICATION_US: f64 = 49.0;
+/// For scenarios on which no target depends.
+const FEW_RUNS: u32 = 3;
+/// How many times longer than the others a load is that must span slow events, such as checkpoints.
+const LONG_TIMES: u64 = 5;
+/// Fills the de-duplication memory of a channel, even of one that lags by some blocks.
+const FILLING_ENVELOPES: u64 = ORDERED_DIGESTS_MAX as u64 + 1000;

@@ -1,0 +1,156 @@
+//! The targets that are ratios within one run, which carry over between machines better than absolute figures.
+
+use crate::bench::numbers::Spread;
+use crate::bench::table::Goal::{self, AtLeast, AtMost};
+use crate::bench::table::{Row, Unit};
+
+/// One row divided by another, or by the time of one verification.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ratio {
+    pub(super) name: &'static str,
+    what: &'static str,
+    of: &'static str,
+    /// None for V, one P-256 verification as measured just before.
+    to: Option<&'static str>,
+    goal: Goal,
+}
+
+/// The figure of a row in one run.
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    pub(super) row: String,
+    pub(super) run: u32,
+    pub(super) value: f64,
+    pub(super) verification_us: f64,
+}
+
+impl Ratio {
+    /// The rows that it needs.
+    pub(super) fn operands(&self) -> impl Iterator<Item = &'static str> + use<> {
+        std::iter::once(self.of).chain(self.to)
+    }
+
+    /// Its row, with the conditions of the dividend and the failures of both operands. None if one was not measured.
+    pub(super) fn row(&self, rows: &[Row], samples: &[Sample]) -> Option<Row> {
+        let operands: Vec<&Row> =
+            self.operands().map(|name| rows.iter().find(|row| row.name == name)).collect::<Option<_>>()?;
+        let divide = |sample: &Sample| {
+            let divisor = match self.to {
+                Some(to) => samples.iter().find(|other| other.row == to && other.run == sample.run)?.value,
+                None => sample.verification_us,
+            };
+            Some(sample.value / divisor).filter(|ratio| ratio.is_finite())
+        };
+        let values: Vec<f64> = samples.iter().filter(|sample| sample.row == self.of).filter_map(divide).collect();
+        Some(Row {
+            name: self.name.to_owned(),
+            what: format!("{} ({} / {})", self.what, self.of, self.to.unwrap_or("V")),
+            unit: if self.to.is_some() { Unit::Ratio } else { Unit::Verifications },
+            goal: Some(self.goal),
+            spread: Spread::of(&values),
+            values,
+            failures: operands.iter().flat_map(|row| row.failures.iter().cloned()).collect(),
+            ..Row::clone(operands.first()?)
+        })
+    }
+}
+
+/// Every ratio, in the order of the table.
+pub(super) fn all() -> Vec<Ratio> {
+    let of_rows = |(name, what, of, to, goal)| Ratio { name, what, of, to: Some(to), goal };
+    let in_v = |(name, what, of, limit)| Ratio { name, what, of, to: None, goal: AtMost(limit) };
+    [&THROUGHPUT.map(of_rows)[..], &COSTS.map(in_v), &LATENCY.map(of_rows), &LOAD.map(of_rows)].concat()
+}
+
+/// Name, description, dividend, divisor, target.
+type OfRows = (&'static str, &'static str, &'static str, &'static str, Goal);
+
+const THROUGHPUT: [OfRows; 5] = [
+    ("all-vs-etcdraft", "sent to all, to etcdraft sent once", "all-rate", "etcdraft-once-rate", AtLeast(1.5)),
+    ("all-vs-once", "throughput sent to all, to sent once", "all-rate", "once-rate", AtLeast(0.9)),
+    ("all-cost-vs-once", "a node's cost sent to all, to sent once", "all-cost", "once-cost", AtMost(1.15)),
+    ("once-vs-etcdraft", "both sent once", "once-rate", "etcdraft-once-rate", AtLeast(3.5)),
+    ("streams-vs-etcdraft", "both over long-lived streams", "system-nodes", "etcdraft-rate", AtLeast(3.5)),
+];
+
+const COSTS: [(&str, &str, &str, f64); 5] = [
+    ("real-nodes-v", "a node's cost, every node verifies", "real-nodes", 0.4),
+    ("real-frontends-v", "a node's cost, only the frontend verifies", "real-frontends", 0.12),
+    ("frontend-admits-v", "cost at the frontend that admits", "frontend-admits", 0.45),
+    ("opaque-40-v", "a node's cost, opaque 40 B", "opaque-40", 0.045),
+    ("opaque-1k-v", "a node's cost, opaque 1 KiB", "opaque-1k", 0.09),
+];
+
+const LATENCY: [OfRows; 6] = [
+    ("paced-once-p50-vs-etcdraft", PACED_ONCE, "paced-once-p50", "etcdraft-paced-p50", AtMost(1.0)),
+    ("paced-once-p99-vs-etcdraft", PACED_ONCE, "paced-once-p99", "etcdraft-paced-p99", AtMost(1.5)),
+    ("paced-all-p50-vs-etcdraft", PACED_ALL, "paced-all-p50", "etcdraft-paced-p50", AtMost(1.0)),
+    ("paced-all-p99-vs-etcdraft", PACED_ALL, "paced-all-p99", "etcdraft-paced-p99", AtMost(1.5)),
+    ("alone-once-vs-etcdraft", ALONE_ONCE, "alone-once-p50", "etcdraft-alone-p50", AtMost(1.3)),
+    ("alone-all-vs-etcdraft", ALONE_ALL, "alone-all-p50", "etcdraft-alone-p50", AtMost(1.3)),
+];
+
+const LOAD: [OfRows; 3] = [
+    ("steady-vs-saturated", "a node's cost at 1,000/s, to saturation", "steady-cost", "once-cost", AtMost(2.0)),
+    ("paced-vs-saturated", "the same with blocks of 10 at 1,000/s", "paced-once-cost", "once-cost", AtMost(2.0)),
+    (
+        "channels-100-vs-1",
+        "a node's cost with 100 channels, to one",
+        "channels-100-cost",
+        "channels-1-cost",
+        AtMost(1.2),
+    ),
+];
+
+const PACED_ONCE: &str = "1,000/s in blocks of 10, both sent once";
+const PACED_ALL: &str = "1,000/s in blocks of 10, sent to all, to etcdraft sent once";
+const ALONE_ONCE: &str = "one envelope at a time, both sent once";
+const ALONE_ALL: &str = "one envelope at a time, sent to all, to etcdraft sent once";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::bench::scenarios;
+    use crate::bench::table::tests::row;
+
+    fn ratio(name: &str) -> Ratio {
+        all().into_iter().find(|ratio| ratio.name == name).unwrap()
+    }
+
+    fn sample(row: &str, run: u32, value: f64) -> Sample {
+        Sample { row: row.to_owned(), run, value, verification_us: 50.0 * f64::from(run) }
+    }
+
+    #[test]
+    fn every_ratio_divides_like_by_like_and_has_a_name_of_its_own() {
+        let rows: Vec<Row> = scenarios::all().iter().flat_map(|scenario| scenario.rows(1)).collect();
+        let mut names: BTreeSet<&str> = rows.iter().map(|row| row.name.as_str()).collect();
+        for ratio in all() {
+            let unit = |name| rows.iter().find(|row| row.name == name).unwrap().unit;
+            assert_eq!(unit(ratio.of), ratio.to.map_or(Unit::CpuUsPerEnvelope, unit), "{}", ratio.name);
+            assert!(names.insert(ratio.name), "{}", ratio.name);
+        }
+    }
+
+    #[test]
+    fn only_figures_of_the_same_run_are_divided() {
+        let mut rows = ["all-rate", "once-rate"].map(|name| row(name, Unit::EnvelopesPerS, None, &[]));
+        rows[1].failures.push("run 2: no leader".to_owned());
+        let dividends = [(1, 10.0), (2, 99.0), (3, 30.0)].map(|(run, value)| sample("all-rate", run, value));
+        let samples = [&dividends[..], &[sample("once-rate", 3, 30.0), sample("once-rate", 1, 20.0)]].concat();
+        let found = ratio("all-vs-once").row(&rows, &samples).unwrap();
+        assert_eq!((&found.values[..], found.is_met(), found.failures.len()), (&[0.5, 1.0][..], Some(false), 1));
+        assert_eq!(ratio("all-vs-etcdraft").row(&rows, &samples), None);
+    }
+
+    #[test]
+    fn a_cost_is_divided_by_the_verification_of_its_run() {
+        let rows = [row("real-nodes", Unit::CpuUsPerEnvelope, None, &[])];
+        let samples = [sample("real-nodes", 1, 25.0), sample("real-nodes", 2, 25.0)];
+        let found = ratio("real-nodes-v").row(&rows, &samples).unwrap();
+        assert_eq!((&found.values[..], found.unit), (&[0.5, 0.25][..], Unit::Verifications));
+    }
+}
