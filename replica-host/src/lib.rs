@@ -10,6 +10,7 @@
 mod application;
 pub mod checkpoint;
 mod deprecated;
+pub mod dictionary;
 pub mod disk;
 mod fault;
 pub mod histogram;

@@ -56,7 +56,7 @@ use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
 use crate::checkpoint::CheckpointStore;
 use crate::fault::{Faults, HostFault};
-use crate::journal::Durability;
+use crate::journal::{Durability, Format, JournalOptions};
 use crate::keys::VoteKey;
 use crate::keys::store::VoteKeyStore;
 use crate::mesh::{MeshEvent, MeshHandle};
@@ -128,12 +128,25 @@ pub async fn start<A: Application>(
     setup: ReplicaSetup<A::Fault>,
     make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
 ) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    start_with_format(setup, Format::Plain, make).await
+}
+
+/// Like [`start`], and writes the journal in this format. A release that lacks the format cannot open it afterwards.
+///
+/// # Errors
+/// See [`start`].
+pub async fn start_with_format<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    format: Format,
+    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
     // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
-    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, durability, make };
+    let journal_options = JournalOptions { durability, format, ..JournalOptions::default() };
+    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, journal_options, make };
     let Restored { replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
         recovery.run().await?;
 

@@ -6,12 +6,19 @@
 //!
 //! A decision has one position for each of its digests, in their order; every other record has none. A position of all
 //! ones says that the writer had forgotten it.
+//!
+//! In a segment of the packed format, a body with certificates is stored as
+//!
+//! ```text
+//! all ones u32 | the record's tag u8 | the rest of the record, packed
+//! ```
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader};
 use mod_smart::limits::BATCH_REQUESTS_MAX;
 use mod_smart::{InstanceId, Record};
 
+use crate::dictionary::Packer;
 use crate::journal::frame::Position;
 
 /// A record as it is stored in the journal.
@@ -20,6 +27,8 @@ pub(crate) struct Entry {
     pub(crate) record: Record,
     /// For a decision: the position of each request's body, if it was known.
     pub(crate) bodies: Vec<Option<Position>>,
+    /// The length of its payload in the plain format.
+    pub(crate) plain_bytes: usize,
 }
 
 impl Entry {
@@ -35,7 +44,7 @@ impl Entry {
         if bodies.len() != expected {
             return Err(CodecError::Count(bodies.len() as u64));
         }
-        Ok(Self { record, bodies })
+        Ok(Self { record, bodies, plain_bytes: payload.len() })
     }
 }
 
@@ -52,6 +61,24 @@ pub(crate) fn push(buffer: &mut Vec<u8>, bodies: &[Option<Position>], record: &[
         buffer.extend_from_slice([segment, offset, length].map(u32::to_be_bytes).as_flattened());
     }
     record.iter().for_each(|part| buffer.extend_from_slice(part));
+}
+
+/// Appends the payload of an encoded body in packed form, if it has one. `offset` is where the payload will be.
+pub(crate) fn push_packed(buffer: &mut Vec<u8>, packer: &mut Packer, offset: usize, [tag, rest]: &[Bytes; 2]) -> bool {
+    let start = buffer.len();
+    buffer.extend_from_slice(PACKED);
+    buffer.extend_from_slice(tag);
+    let is_packed = tag.len() == 1 && packer.pack(rest, (offset + buffer.len() - start) as u64, buffer);
+    if !is_packed {
+        buffer.truncate(start);
+    }
+    is_packed
+}
+
+/// Of a packed payload: the beginning of its plain form, and the packed rest.
+pub(crate) fn split_packed(payload: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let (tag, packed) = payload.strip_prefix(PACKED)?.split_first()?;
+    Some((vec![0, 0, 0, 0, *tag], packed))
 }
 
 /// The instance that a record is a step of. Bodies, and what is said about regencies and checkpoints, are steps of
@@ -72,5 +99,7 @@ fn position(reader: &mut Reader) -> Result<Option<Position>, CodecError> {
 }
 
 const POSITION_BYTES: usize = 12;
+
+const PACKED: &[u8] = &[0xff; 4];
 
 const FORGOTTEN: Position = Position { segment: u32::MAX, offset: u32::MAX, length: u32::MAX };

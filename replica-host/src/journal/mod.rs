@@ -13,6 +13,7 @@
 //!   `journal.start` says durably that they are no part of the journal. Only what follows the last durable byte of the
 //!   last segment can be cut off, when the journal is opened.
 //! - A body precedes every record that refers to it. A decision carries the positions of its bodies.
+//! - A packed body names only certificates that precede it in its own segment.
 //! - After a failed write or sync nothing more is taken: what the disk holds is unknown until it is read again.
 //! - Memory is bounded by [`limits`], whatever the length of the journal.
 //!
@@ -38,6 +39,7 @@ use std::time::{Duration, Instant};
 
 use mod_smart::{GroupId, InstanceId, Record};
 
+use crate::dictionary::Packer;
 use crate::disk::{Disk, DiskError};
 use bodies::Bodies;
 use frame::{HEAD_BYTES, Position};
@@ -50,6 +52,7 @@ use survey::{End, Survey, make_durable};
 pub use error::JournalError;
 pub use reader::{JournalReader, Truncator};
 pub use replay::Replay;
+pub use segment::Format;
 pub use start::set_aside;
 
 /// The writer of a journal.
@@ -61,6 +64,10 @@ pub struct Journal {
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
+    /// The certificates that were written to the segment since it was opened.
+    packer: Packer,
+    /// By how many bytes packing has shortened the segment.
+    saved: usize,
     /// Checksum of the last frame.
     chain: u32,
     /// How far the segment is synced, committed and written: `synced <= committed <= written`. The first two differ
@@ -82,8 +89,11 @@ pub struct Journal {
 pub struct JournalOptions {
     /// Is a commit durable?
     pub durability: Durability,
-    /// Bytes after which a segment takes no further commit.
+    /// Bytes after which a segment takes no further commit. Packed bodies count with their full length, so that
+    /// reading a segment takes no longer in one format than in the other.
     pub segment_bytes: u32,
+    /// The format to write. An opened segment of an earlier format takes no further commit.
+    pub format: Format,
     /// See [`limits::BODIES_WAITING_MAX`].
     pub bodies_waiting_max: usize,
     /// See [`limits::BODIES_RECENT_MAX`].
@@ -97,6 +107,7 @@ impl Default for JournalOptions {
         Self {
             durability: Durability::Full,
             segment_bytes: limits::SEGMENT_BYTES,
+            format: Format::Plain,
             bodies_waiting_max: limits::BODIES_WAITING_MAX,
             bodies_recent_max: limits::BODIES_RECENT_MAX,
             decisions_indexed_max: limits::DECISIONS_INDEXED_MAX,
@@ -175,7 +186,7 @@ impl Journal {
             }
         }
         let replay = Replay::new(Arc::clone(&shared), &mut survey);
-        let End { segment, offset, chain } = survey.end;
+        let End { segment, offset, chain, saved } = survey.end;
         let synced = if options.durability == Durability::Full { offset } else { 0 };
         let journal = Self {
             disk,
@@ -184,6 +195,8 @@ impl Journal {
             shared,
             bodies: survey.bodies,
             segment,
+            packer: Packer::default(),
+            saved,
             chain,
             synced,
             committed: offset,
@@ -249,44 +262,45 @@ impl Journal {
     }
 
     fn try_append(&mut self, record: &Record) -> Result<(), JournalError> {
-        if self.commit.records == 0 && self.committed >= self.options.segment_bytes {
+        let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;
+        if self.commit.records == 0 && (is_full || self.segment.format < self.options.format) {
             self.roll()?;
         }
         let encoded = record.encode_in_parts();
-        let requests = if let Record::Decided(decided) = record { decided.requests.len() } else { 0 };
-        let size = entry::size(requests, &encoded);
+        let requests = if let Record::Decided(decided) = record { &decided.requests[..] } else { &[] };
+        let size = entry::size(requests.len(), &encoded);
         let offset = self.written as usize + self.buffer.len();
-        if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + size > u32::MAX as usize {
+        // Packing can make a record a little longer.
+        if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + 2 * size > u32::MAX as usize {
             return Err(JournalError::TooLarge { bytes: size });
         }
-        let position = Position { segment: self.segment.number, offset: offset as u32, length: size as u32 };
-        let bodies = self.on_record(record, position);
-        let head = self.segment.stamp.push(&mut self.buffer, position.offset, self.chain, self.synced, |buffer| {
-            entry::push(buffer, &bodies, &encoded);
+        let bodies: Vec<_> = requests.iter().map(|digest| self.bodies.on_decided(*digest)).collect();
+        let may_pack = self.segment.format == Format::Packed && matches!(record, Record::Body(_));
+        let head = self.segment.stamp.push(&mut self.buffer, offset as u32, self.chain, self.synced, |buffer| {
+            if !(may_pack && entry::push_packed(buffer, &mut self.packer, offset + HEAD_BYTES, &encoded)) {
+                entry::push(buffer, &bodies, &encoded);
+            }
         });
+        self.on_record(record, Position { segment: self.segment.number, offset: offset as u32, length: head.length });
+        self.saved += size.saturating_sub(head.length as usize);
         self.chain = head.checksum;
         self.commit.records += 1;
-        self.commit.bytes += (HEAD_BYTES + size) as u64;
+        self.commit.bytes += HEAD_BYTES as u64 + u64::from(head.length);
         if self.buffer.len() >= BUFFER_BYTES_MAX {
             self.write()?;
         }
         Ok(())
     }
 
-    /// Keeps the positions of bodies; gives those of a decision.
-    fn on_record(&mut self, record: &Record, position: Position) -> Vec<Option<Position>> {
-        let mut bodies = Vec::new();
+    /// Keeps the positions of bodies, decisions and marks.
+    fn on_record(&mut self, record: &Record, position: Position) {
         match record {
             Record::Body(request) => self.bodies.on_body(request.digest(), position),
-            Record::Decided(decided) => {
-                bodies.extend(decided.requests.iter().map(|digest| self.bodies.on_decided(*digest)));
-                self.decided.push((decided.proof.instance(), position));
-            }
+            Record::Decided(decided) => self.decided.push((decided.proof.instance(), position)),
             Record::Mark(instance) => self.marks.push((*instance, position.segment)),
             _ => {}
         }
         self.bodies.bound(self.options.bodies_waiting_max, self.options.bodies_recent_max);
-        bodies
     }
 
     fn try_commit(&mut self) -> Result<Commit, JournalError> {
@@ -326,10 +340,10 @@ impl Journal {
     /// Goes on in a new segment, which is durable with its name before it takes a record.
     fn roll(&mut self) -> Result<(), JournalError> {
         let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
-        let segment = Segment::create(&*self.disk, number, self.group, self.chain)?;
+        let segment = Segment::create(&*self.disk, number, self.group, self.chain, self.options.format)?;
         make_durable(&*self.disk, &segment, self.options)?;
-        let End { segment, offset, chain } = End::at_begin(segment);
-        (self.segment, self.chain) = (segment, chain);
+        let End { segment, offset, chain, saved } = End::at_begin(segment);
+        (self.segment, self.chain, self.packer, self.saved) = (segment, chain, Packer::default(), saved);
         (self.committed, self.written) = (offset, offset);
         self.synced = if self.options.durability == Durability::Full { offset } else { 0 };
         Ok(())

@@ -182,8 +182,7 @@ impl Shared {
     /// Reads the record at a position.
     pub(crate) fn read(&self, position: Position) -> Result<Entry, JournalError> {
         let segment = self.segment(position.segment)?;
-        let payload = segment.read(position)?;
-        Entry::decode(payload).map_err(|error| segment.damaged(position.offset, error))
+        segment.entry(position, segment.read(position)?)
     }
 
     /// The newest body with this digest before a position. Scans the journal backwards, for positions that the writer
@@ -247,12 +246,20 @@ impl Shared {
         bytes_max: usize,
     ) -> Result<Option<(DecidedBatch, usize)>, JournalError> {
         let (decided, bodies) = self.read_decided(instance, position)?;
-        let bytes = position.length as usize + bodies.iter().map(|body| body.length as usize).sum::<usize>();
+        let mut bytes = position.length as usize + bodies.iter().map(|body| body.length as usize).sum::<usize>();
+        let mut requests = Vec::with_capacity(bodies.len());
+        for (digest, at) in decided.requests.iter().zip(bodies) {
+            if bytes > bytes_max {
+                break;
+            }
+            let (request, plain_bytes) = self.read_body(*digest, at)?;
+            // What a packed body takes in memory is known only now.
+            bytes += plain_bytes.saturating_sub(at.length as usize);
+            requests.push(request);
+        }
         if bytes > bytes_max {
             return Ok(None);
         }
-        let requests = decided.requests.iter().zip(bodies).map(|(digest, at)| self.read_body(*digest, at));
-        let requests = requests.collect::<Result<_, _>>()?;
         Ok(Some((DecidedBatch { requests, proof: decided.proof }, bytes)))
     }
 
@@ -270,9 +277,10 @@ impl Shared {
         Ok((decided, bodies))
     }
 
-    fn read_body(&self, digest: Digest, position: Position) -> Result<Sealed<Request>, JournalError> {
-        match self.read(position)?.record {
-            Record::Body(request) if request.digest() == digest => Ok(request),
+    fn read_body(&self, digest: Digest, position: Position) -> Result<(Sealed<Request>, usize), JournalError> {
+        let entry = self.read(position)?;
+        match entry.record {
+            Record::Body(request) if request.digest() == digest => Ok((request, entry.plain_bytes)),
             _ => Err(self.misplaced(position, "another record stands where a body was written")),
         }
     }
@@ -300,10 +308,7 @@ impl Shared {
             match scan.step()? {
                 Step::End => return Ok(()),
                 Step::Bad(bad) => return Err(segment.damaged(bad.offset, bad.reason)),
-                Step::Frame(position, payload) => {
-                    let entry = Entry::decode(payload).map_err(|error| segment.damaged(position.offset, error))?;
-                    show(position, entry);
-                }
+                Step::Frame(position, payload) => show(position, segment.entry(position, payload)?),
             }
         }
     }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use mod_smart::Record;
 
 use crate::journal::Summary;
-use crate::journal::entry::Entry;
 use crate::journal::error::JournalError;
 use crate::journal::frame::Position;
 use crate::journal::reader::Shared;
@@ -61,7 +60,7 @@ impl Replay {
                 Step::End => self.scan = (segment.number < self.end.0).then(|| Place::Begin(segment.number + 1)),
                 Step::Frame(position, payload) => {
                     self.scan = Some(Place::Inside(scan));
-                    let entry = Entry::decode(payload).map_err(|error| segment.damaged(position.offset, error))?;
+                    let entry = segment.entry(position, payload)?;
                     let is_settled = matches!(entry.record, Record::Body(_))
                         && self.from.is_none_or(|from| position < from)
                         && !self.early.contains(&position);

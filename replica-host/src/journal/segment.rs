@@ -5,21 +5,46 @@
 //! ```
 //!
 //! `chain` is the checksum of the last frame of the segment before, so that the chain of records runs through all
-//! segments. A segment is durable with its name before the first frame is written to it.
+//! segments. A segment is durable with its name before the first frame is written to it. `version` is its
+//! [`Format`].
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use mod_smart::GroupId;
+use mod_smart::codec::CodecError;
 
+use crate::dictionary::{DEFINITION_BYTES_MAX, UnpackError, Unpacker};
 use crate::disk::{Disk, DiskError, DiskFile};
+use crate::journal::entry::{self, Entry};
 use crate::journal::error::JournalError;
 use crate::journal::frame::{HEAD_BYTES, Position, Stamp};
 use crate::journal::limits::RECORD_BYTES_MAX;
 pub(crate) use crate::journal::segment_name::name;
 use crate::journal::segment_name::parse;
+
+/// The format of a segment. A journal may have segments of both.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    /// Records as they are. Every release reads it.
+    #[default]
+    Plain = 1,
+    /// Request bodies may be [packed](crate::dictionary). They refer only to their own segment.
+    Packed = 2,
+}
+
+/// Why an intact frame gives no record.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EntryError {
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Unpack(#[from] UnpackError),
+    #[error(transparent)]
+    Record(#[from] CodecError),
+}
 
 /// An open segment.
 #[derive(Debug)]
@@ -29,6 +54,8 @@ pub(crate) struct Segment {
     /// What the first frame must follow.
     pub(crate) chain: u32,
     pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) format: Format,
+    unpacker: Mutex<Unpacker>,
 }
 
 impl Segment {
@@ -36,19 +63,31 @@ impl Segment {
     ///
     /// # Errors
     /// The disk fails.
-    pub(crate) fn create(disk: &dyn Disk, number: u32, group: GroupId, chain: u32) -> Result<Self, DiskError> {
-        Self::begin(disk.create(&name(number))?, number, group, chain)
+    pub(crate) fn create(
+        disk: &dyn Disk,
+        number: u32,
+        group: GroupId,
+        chain: u32,
+        format: Format,
+    ) -> Result<Self, DiskError> {
+        Self::begin(disk.create(&name(number))?, number, group, chain, format)
     }
 
     /// Writes the head into an empty file.
     ///
     /// # Errors
     /// The disk fails.
-    pub(crate) fn begin(file: Arc<dyn DiskFile>, number: u32, group: GroupId, chain: u32) -> Result<Self, DiskError> {
+    pub(crate) fn begin(
+        file: Arc<dyn DiskFile>,
+        number: u32,
+        group: GroupId,
+        chain: u32,
+        format: Format,
+    ) -> Result<Self, DiskError> {
         let mark = random_mark();
         let mut head = Vec::with_capacity(SEGMENT_HEAD_BYTES);
         head.extend_from_slice(MAGIC);
-        head.extend_from_slice(&VERSION.to_be_bytes());
+        head.extend_from_slice(&(format as u32).to_be_bytes());
         head.extend_from_slice(&group.0);
         head.extend_from_slice(&number.to_be_bytes());
         head.extend_from_slice(&mark);
@@ -56,7 +95,7 @@ impl Segment {
         let seed = crc32c::crc32c(&head);
         head.extend_from_slice(&seed.to_be_bytes());
         file.write_at(0, &head)?;
-        Ok(Self { number, stamp: Stamp { mark, seed }, chain, file })
+        Ok(Self { number, stamp: Stamp { mark, seed }, chain, file, format, unpacker: Mutex::default() })
     }
 
     /// Opens a segment and checks its head.
@@ -80,9 +119,9 @@ impl Segment {
             return Err(damaged("the checksum of the head of the segment does not match"));
         }
         // Checked after the checksum, so that a flipped bit is not taken for another version.
-        if field(8) != VERSION {
-            return Err(JournalError::Version { segment: number, found: field(8), expected: VERSION });
-        }
+        let Some(format) = [Format::Plain, Format::Packed].into_iter().find(|format| *format as u32 == field(8)) else {
+            return Err(JournalError::Version { segment: number, found: field(8), expected: Format::Packed as u32 });
+        };
         let mut found = GroupId([0; 32]);
         found.0.copy_from_slice(&head[12..44]);
         if found != group {
@@ -92,7 +131,7 @@ impl Segment {
             return Err(damaged("it is another segment under a wrong name"));
         }
         let stamp = Stamp { mark: field(48).to_be_bytes(), seed };
-        Ok(Self { number, stamp, chain: field(52), file })
+        Ok(Self { number, stamp, chain: field(52), file, format, unpacker: Mutex::default() })
     }
 
     /// Reads one record whose position is known.
@@ -113,6 +152,38 @@ impl Segment {
             return Err(damaged("the checksum of a record does not match"));
         }
         Ok(Bytes::from(frame).slice(HEAD_BYTES..))
+    }
+
+    /// The record in the payload of an intact frame that was read before: anything wrong with it now is damage.
+    ///
+    /// # Errors
+    /// The disk fails, or the payload or a certificate that it names is damaged.
+    pub(crate) fn entry(&self, position: Position, payload: Bytes) -> Result<Entry, JournalError> {
+        self.decode(position, payload).map_err(|error| match error {
+            EntryError::Disk(error) => error.into(),
+            error => self.damaged(position.offset, error),
+        })
+    }
+
+    /// The record in the payload of an intact frame.
+    ///
+    /// # Errors
+    /// The disk fails, or the payload makes no sense.
+    pub(crate) fn decode(&self, position: Position, payload: Bytes) -> Result<Entry, EntryError> {
+        let Some((mut plain, packed)) = entry::split_packed(&payload).filter(|_| self.format == Format::Packed) else {
+            return Ok(Entry::decode(payload)?);
+        };
+        let end = u64::from(position.offset) + (HEAD_BYTES + payload.len()) as u64;
+        let read = |at: u64| {
+            // A definition precedes its use, so nothing uncommitted is read.
+            let mut bytes = vec![0; end.saturating_sub(at).min(DEFINITION_BYTES_MAX as u64) as usize];
+            self.file.read_at(at.min(end), &mut bytes)?;
+            Ok::<_, EntryError>(bytes)
+        };
+        let mut unpacker = self.unpacker.lock().unwrap_or_else(PoisonError::into_inner);
+        unpacker.unpack_from_file(packed, end - packed.len() as u64, &mut plain, read)?;
+        drop(unpacker);
+        Ok(Entry::decode(plain.into())?)
     }
 
     /// Bytes of the file. A segment longer than positions can say is not ours.
@@ -165,4 +236,3 @@ fn random_mark() -> [u8; 4] {
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 60;
 
 const MAGIC: &[u8; 8] = b"bftjrnl\n";
-const VERSION: u32 = 1;

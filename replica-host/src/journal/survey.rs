@@ -17,7 +17,7 @@ use crate::journal::error::JournalError;
 use crate::journal::frame::Position;
 use crate::journal::index::Index;
 use crate::journal::scan::{Bad, Scan, Step};
-use crate::journal::segment::{self, SEGMENT_HEAD_BYTES, Segment};
+use crate::journal::segment::{self, EntryError, Format, SEGMENT_HEAD_BYTES, Segment};
 use crate::journal::start::Start;
 use crate::journal::{Durability, JournalOptions, Summary, Torn};
 
@@ -47,6 +47,8 @@ pub(crate) struct End {
     pub(crate) segment: Arc<Segment>,
     pub(crate) offset: u32,
     pub(crate) chain: u32,
+    /// By how many bytes packing has shortened the segment.
+    pub(crate) saved: usize,
 }
 
 impl Survey {
@@ -68,13 +70,13 @@ impl Survey {
         }
         start.clear(disk)?;
         let Some(numbers) = numbers else {
-            let segment = Segment::create(disk, start.first, group, 0)?;
+            let segment = Segment::create(disk, start.first, group, 0, options.format)?;
             make_durable(disk, &segment, options)?;
             return Ok(Self::new(options, after, End::at_begin(segment)));
         };
         let (first, last) = (*numbers.start(), *numbers.end());
         let open = |number, chain| match number == last {
-            true => open_last(disk, number, group, chain),
+            true => open_last(disk, number, group, chain, options.format),
             false => Ok((Segment::open(disk, number, group)?, None)),
         };
         let (segment, torn) = open(first, 0)?;
@@ -158,12 +160,14 @@ impl Survey {
                 Step::Frame(position, payload) => {
                     self.summary.records += 1;
                     self.summary.bytes += payload.len() as u64;
-                    let entry = Entry::decode(payload).map_err(|error| {
-                        unknown_format(
+                    let entry = segment.decode(position, payload).map_err(|error| match error {
+                        EntryError::Disk(error) => error,
+                        error => unknown_format(
                             segment::name(segment.number),
                             format!("record at byte {}: {error}", position.offset),
-                        )
+                        ),
                     })?;
+                    self.end.saved += entry.plain_bytes.saturating_sub(position.length as usize);
                     self.on_entry(position, entry);
                 }
             }
@@ -222,7 +226,7 @@ impl End {
     /// The begin of a segment.
     pub(crate) fn at_begin(segment: Segment) -> Self {
         let chain = segment.chain;
-        Self { segment: Arc::new(segment), offset: SEGMENT_HEAD_BYTES as u32, chain }
+        Self { segment: Arc::new(segment), offset: SEGMENT_HEAD_BYTES as u32, chain, saved: 0 }
     }
 }
 
@@ -232,6 +236,7 @@ fn open_last(
     number: u32,
     group: GroupId,
     chain: u32,
+    format: Format,
 ) -> Result<(Segment, Option<Torn>), JournalError> {
     let file = disk.open(&segment::name(number))?;
     let bytes = file.len()?;
@@ -243,7 +248,7 @@ fn open_last(
         return Ok((Segment::open(disk, number, group)?, None));
     }
     file.truncate(0)?;
-    Ok((Segment::begin(file, number, group, chain)?, Some(Torn { segment: number, offset: 0, bytes })))
+    Ok((Segment::begin(file, number, group, chain, format)?, Some(Torn { segment: number, offset: 0, bytes })))
 }
 
 /// Makes a segment durable, with its name.

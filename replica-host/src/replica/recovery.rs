@@ -20,7 +20,7 @@ use super::past::{self, Unusable, instance_of};
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
-use crate::journal::{Durability, Journal, JournalOptions, Replay};
+use crate::journal::{Journal, JournalOptions, Replay};
 use crate::replica::own_votes::LostVotesMarker;
 
 /// The inputs of a recovery.
@@ -31,7 +31,7 @@ pub(super) struct Recovery<M> {
     /// Contains the folder of checkpoints.
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
-    pub(super) durability: Durability,
+    pub(super) journal_options: JournalOptions,
     /// Makes the application from a snapshot, or in its initial state.
     pub(super) make: M,
 }
@@ -79,7 +79,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
             lost_votes.clear()?;
             return Ok(restored);
         }
-        let unusable = match past::open(&disk, group, self.journal_options(), newest.as_ref())? {
+        let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
             Err(unusable) => unusable,
             Ok((journal, replay)) => match self.replay(newest.as_ref(), replay).await? {
                 Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
@@ -128,7 +128,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
             tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
                 "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
         };
-        let place = (disk, group, self.journal_options());
+        let place = (disk, group, self.journal_options);
         let journal = past::begin_anew(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
         let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref())?;
         let mut resends = Vec::new();
@@ -171,10 +171,6 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
         let application = (self.make)(newest.map(|found| found.checkpoint.application.clone()))?;
         Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
-    }
-
-    fn journal_options(&self) -> JournalOptions {
-        JournalOptions { durability: self.durability, ..JournalOptions::default() }
     }
 }
 

@@ -11,8 +11,10 @@ use mod_smart::{
     Signature, Signer,
 };
 
+use super::FORMAT;
+use crate::dictionary::tests::certificate;
 use crate::disk::MemDisk;
-use crate::journal::{Journal, JournalError, JournalOptions, Replay, Summary, segment};
+use crate::journal::{Format, Journal, JournalError, JournalOptions, Replay, Summary, segment};
 
 pub(in crate::journal) const GROUP: GroupId = GroupId([7; 32]);
 
@@ -27,7 +29,12 @@ impl Signer for NoKey {
 pub(in crate::journal) fn request(number: u64, bytes: usize) -> Sealed<Request> {
     let client = Client::Frontend(FrontendId([3; 32]));
     let id = RequestId { client, session: SessionId(1), sequence: Sequence(number) };
-    Request { id, body: Bytes::from(vec![number as u8; bytes]) }.seal(GROUP, &NoKey)
+    let mut body = vec![number as u8; bytes];
+    if FORMAT == Format::Packed {
+        // Two clients take turns.
+        body.extend(certificate(number % 2, 384));
+    }
+    Request { id, body: Bytes::from(body) }.seal(GROUP, &NoKey)
 }
 
 pub(in crate::journal) fn body(number: u64) -> Record {
@@ -89,7 +96,7 @@ pub(in crate::journal) fn try_open(
     options: JournalOptions,
     after: u64,
 ) -> Result<(Journal, Replay), JournalError> {
-    Journal::open(Arc::new(disk.clone()), GROUP, options, InstanceId(after))
+    Journal::open(Arc::new(disk.clone()), GROUP, JournalOptions { format: FORMAT, ..options }, InstanceId(after))
 }
 
 pub(in crate::journal) fn open(disk: &MemDisk) -> (Journal, Vec<Record>, Summary) {

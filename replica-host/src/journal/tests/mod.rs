@@ -3,8 +3,12 @@
 mod damage;
 mod faults;
 pub(super) mod fixture;
+mod packed;
 mod reading;
 mod replaying;
 mod setting_aside;
 mod speed;
 mod truncating;
+
+/// What the fixture writes.
+const FORMAT: super::Format = super::Format::Plain;

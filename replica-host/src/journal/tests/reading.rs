@@ -267,7 +267,7 @@ fn another_groups_journal_and_another_version_are_refused() {
     let other = Journal::open(Arc::new(disk.clone()), GroupId([8; 32]), JournalOptions::default(), InstanceId(0));
     assert!(matches!(other, Err(JournalError::OtherGroup { segment: 0, found: GROUP, .. })));
     let mut bytes = content(&disk, 0);
-    bytes[11] = 2;
+    bytes[11] = 3;
     plant(&disk, 0, &bytes);
     let error = try_open(&disk, JournalOptions::default(), 0).unwrap_err();
     assert!(error.is_damage(), "a flipped bit is no other version: {error}");
@@ -275,5 +275,5 @@ fn another_groups_journal_and_another_version_are_refused() {
     bytes[SEGMENT_HEAD_BYTES - 4..SEGMENT_HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
     plant(&disk, 0, &bytes);
     let error = try_open(&disk, JournalOptions::default(), 0).unwrap_err();
-    assert_eq!(error.to_string(), "journal-000000.log has format version 2; this program reads version 1");
+    assert_eq!(error.to_string(), "journal-000000.log has format version 3; this program reads version 2");
 }
