@@ -6,11 +6,16 @@
 //! that waits leaves in one write. A length is checked before anything is allocated, and memory for a large frame grows
 //! with the bytes that really arrive, so a peer cannot make us reserve what it never sends.
 
+pub mod packing;
+
 use std::io;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use mod_smart::codec::{CodecError, Reader};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use self::packing::{Packing, Unpacking};
+use crate::dictionary::UnpackError;
 
 /// A frame as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +43,9 @@ pub enum FrameError {
         /// What this reader takes.
         bytes_max: usize,
     },
+    /// A [packed](packing) frame cannot be unpacked.
+    #[error(transparent)]
+    Packed(#[from] UnpackError),
 }
 
 /// Reads frames from a connection.
@@ -46,6 +54,7 @@ pub struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
     frame_bytes_max: usize,
+    unpacking: Option<Unpacking>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -53,7 +62,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// authenticated, then [`FrameReader::allow`] more.
     #[must_use]
     pub fn new(io: R, frame_bytes_max: usize) -> Self {
-        Self { io, buffer: BytesMut::new(), frame_bytes_max }
+        Self { io, buffer: BytesMut::new(), frame_bytes_max, unpacking: None }
     }
 
     /// Takes frames of up to so many bytes from now on.
@@ -95,8 +104,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if self.buffer.len() < LENGTH_BYTES + length {
             return Ok(None);
         }
+        let (kind, payload) = (self.buffer[LENGTH_BYTES], &self.buffer[LENGTH_BYTES + 1..LENGTH_BYTES + length]);
+        if let Some(unpacking) = &mut self.unpacking
+            && let Some(frame) = unpacking.on_frame(kind, payload, self.frame_bytes_max)?
+        {
+            self.buffer.advance(LENGTH_BYTES + length);
+            if length > COPY_BYTES_MAX {
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
+            return Ok(Some(frame));
+        }
         let whole = self.buffer.split_to(LENGTH_BYTES + length);
-        let kind = whole[LENGTH_BYTES];
         // A long-lived payload must not pin a larger buffer. A small payload is copied; after a large one, the start of
         // the next frame is.
         let payload = if length <= COPY_BYTES_MAX {
@@ -128,20 +146,24 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 pub struct FrameWriter<W> {
     io: W,
     buffer: BytesMut,
+    packing: Option<Packing>,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// A writer with nothing in it.
     #[must_use]
     pub fn new(io: W) -> Self {
-        Self { io, buffer: BytesMut::new() }
+        Self { io, buffer: BytesMut::new(), packing: None }
     }
 
     /// Adds a whole frame, as [`encode_frame`] made it. Writes only when enough is buffered.
     ///
     /// # Errors
     /// The connection failed.
-    pub async fn write_frame(&mut self, frame: Bytes) -> io::Result<()> {
+    pub async fn write_frame(&mut self, mut frame: Bytes) -> io::Result<()> {
+        if let Some(packing) = &mut self.packing {
+            frame = packing.prepare(frame, &mut self.buffer);
+        }
         if self.buffer.len() + frame.len() > COALESCE_BYTES {
             self.write_buffer().await?;
         }

@@ -141,7 +141,14 @@ impl Outbox {
 /// # Errors
 /// The connection failed. Frames that were already taken out are lost with it.
 pub async fn write_frames<W: AsyncWrite + Unpin>(outbox: &Outbox, io: W) -> io::Result<()> {
-    let mut writer = FrameWriter::new(io);
+    drain(outbox, FrameWriter::new(io)).await
+}
+
+/// The same with a writer that exists already.
+///
+/// # Errors
+/// See [`write_frames`].
+pub async fn drain<W: AsyncWrite + Unpin>(outbox: &Outbox, mut writer: FrameWriter<W>) -> io::Result<()> {
     while let Some(first) = outbox.next().await {
         let mut bytes = first.len();
         writer.write_frame(first).await?;

@@ -1,0 +1,211 @@
+//! Frames in which known certificates are [numbers](crate::dictionary), between two ends that both read them.
+//!
+//! One end offers: it sends the notice [`UNPACKS_NOTICE`]. The other answers with the same notice, and only then, so an
+//! end that knows neither sees nothing new. Each packs what it sends once it has read the other's notice. Each
+//! direction of a connection has its own dictionary.
+//!
+//! A packed frame has the kind [`PACKED`]. Its payload is the kind and payload of the original, packed. Users of the
+//! reader and the writer see only originals, and a reader's bound holds for the original.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+
+use super::{Frame, FrameError, FrameReader, FrameWriter, LENGTH_BYTES, encode_frame};
+use crate::dictionary::{Packer, Unpacker, unpacked_length};
+
+/// The kind of a packed frame.
+pub const PACKED: u8 = 127;
+
+/// The kind of the notice that its sender reads packed frames.
+pub const UNPACKS_NOTICE: u8 = 150;
+
+/// Offers packing on a connection whose other end takes notices. The offer precedes the next frame that is written.
+pub fn offer<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
+    begin(reader, writer, Announcement::Due);
+}
+
+/// Packs on this connection if the other end offers it. The answer precedes the next frame that is written then.
+pub fn accept<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
+    begin(reader, writer, Announcement::AfterOffer);
+}
+
+fn begin<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>, announcement: Announcement) {
+    let peer_unpacks = Arc::new(AtomicBool::new(false));
+    let unpacking = Unpacking { peer_unpacks: Arc::clone(&peer_unpacks), unpacker: Unpacker::default(), position: 0 };
+    reader.unpacking = Some(unpacking);
+    writer.packing = Some(Packing { peer_unpacks, announcement, packer: Packer::default(), position: 0 });
+}
+
+/// The writer's part.
+#[derive(Debug)]
+pub(super) struct Packing {
+    peer_unpacks: Arc<AtomicBool>,
+    announcement: Announcement,
+    packer: Packer,
+    /// Packed bytes so far.
+    position: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Announcement {
+    AfterOffer,
+    Due,
+    Sent,
+}
+
+impl Packing {
+    /// Appends this end's notice if it is due, and returns the frame as it is to be sent.
+    pub(super) fn prepare(&mut self, frame: Bytes, before: &mut impl bytes::BufMut) -> Bytes {
+        let peer_unpacks = self.peer_unpacks.load(Ordering::Relaxed);
+        if self.announcement == Announcement::Due || self.announcement == Announcement::AfterOffer && peer_unpacks {
+            before.put_slice(&encode_frame(UNPACKS_NOTICE, &[]));
+            self.announcement = Announcement::Sent;
+        }
+        if peer_unpacks { self.pack(&frame).unwrap_or(frame) } else { frame }
+    }
+
+    fn pack(&mut self, frame: &[u8]) -> Option<Bytes> {
+        let (length, content) = frame.split_first_chunk::<LENGTH_BYTES>()?;
+        let mut packed = Vec::new();
+        if u32::from_be_bytes(*length) as usize != content.len()
+            || !self.packer.pack(content, self.position, &mut packed)
+        {
+            return None;
+        }
+        self.position += packed.len() as u64;
+        Some(encode_frame(PACKED, &[&packed]))
+    }
+}
+
+/// The reader's part.
+#[derive(Debug)]
+pub(super) struct Unpacking {
+    peer_unpacks: Arc<AtomicBool>,
+    unpacker: Unpacker,
+    /// Packed bytes so far.
+    position: u64,
+}
+
+impl Unpacking {
+    /// The original of a frame, if it is packed. One that is too long changes nothing, and can be read again.
+    pub(super) fn on_frame(&mut self, kind: u8, payload: &[u8], bytes_max: usize) -> Result<Option<Frame>, FrameError> {
+        if kind == UNPACKS_NOTICE {
+            self.peer_unpacks.store(true, Ordering::Relaxed);
+        }
+        if kind != PACKED {
+            return Ok(None);
+        }
+        let length = unpacked_length(payload)?;
+        if length > bytes_max {
+            return Err(FrameError::TooLong { length, bytes_max });
+        }
+        let mut content = Vec::new();
+        self.unpacker.unpack(payload, self.position, &mut content)?;
+        self.position += payload.len() as u64;
+        let kind = *content.first().ok_or(FrameError::Empty)?;
+        Ok(Some(Frame { kind, payload: Bytes::from(content).slice(1..) }))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+    use crate::dictionary::UnpackError;
+    use crate::dictionary::tests::certificate;
+    use crate::net::framing::FRAME_BYTES_MAX;
+
+    struct End {
+        reader: FrameReader<Cursor<Vec<u8>>>,
+        writer: FrameWriter<Vec<u8>>,
+    }
+
+    type Role = fn(&mut FrameReader<Cursor<Vec<u8>>>, &mut FrameWriter<Vec<u8>>);
+
+    const EARLIER_RELEASE: Role = |_, _| {};
+
+    impl End {
+        fn new(role: Role) -> Self {
+            let (mut reader, mut writer) =
+                (FrameReader::new(Cursor::default(), FRAME_BYTES_MAX), FrameWriter::new(vec![]));
+            role(&mut reader, &mut writer);
+            Self { reader, writer }
+        }
+
+        /// Returns the bytes on the wire.
+        async fn write(&mut self, to: &mut Self, payload: &[u8]) -> usize {
+            self.writer.write_frame(encode_frame(2, &[payload])).await.unwrap();
+            self.writer.flush().await.unwrap();
+            let bytes = self.writer.io.len();
+            to.reader.io.get_mut().append(&mut self.writer.io);
+            bytes
+        }
+
+        /// The same, and the other end reads the payload.
+        async fn send(&mut self, to: &mut Self, payload: &[u8]) -> usize {
+            let bytes = self.write(to, payload).await;
+            let mut frame = to.reader.read_frame().await.unwrap().unwrap();
+            if frame.kind == UNPACKS_NOTICE {
+                frame = to.reader.read_frame().await.unwrap().unwrap();
+            }
+            assert_eq!((frame.kind, &frame.payload[..]), (2, payload));
+            bytes
+        }
+    }
+
+    async fn agreed() -> (End, End) {
+        let (mut dialer, mut acceptor) = (End::new(offer), End::new(accept));
+        dialer.send(&mut acceptor, b"ping").await;
+        acceptor.send(&mut dialer, b"pong").await;
+        (dialer, acceptor)
+    }
+
+    #[tokio::test]
+    async fn each_direction_sends_a_certificate_once() {
+        let (mut dialer, mut acceptor) = agreed().await;
+        let one = certificate(1, 800);
+        for (payload, is_short) in [(one.clone(), false), (one.repeat(3), true), (vec![0; 900], false), (one, true)] {
+            assert_eq!(dialer.send(&mut acceptor, &payload).await < 20, is_short);
+            assert_eq!(acceptor.send(&mut dialer, &payload).await < 20, is_short);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_end_that_does_not_pack_gets_plain_frames_and_at_most_the_offer() {
+        let one = certificate(1, 800);
+        for (role, notice) in [(offer as Role, 5), (accept, 0)] {
+            let (mut new, mut old) = (End::new(role), End::new(EARLIER_RELEASE));
+            for notice in [notice, 0, 0] {
+                assert_eq!(old.send(&mut new, &one).await, 805);
+                assert_eq!(new.send(&mut old, &one).await, notice + 805);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_bound_holds_for_the_original_which_can_be_read_once_it_is_allowed() {
+        let (mut dialer, mut acceptor) = agreed().await;
+        let payload = certificate(1, 800).repeat(100);
+        acceptor.reader.allow(80_000);
+        assert!(dialer.write(&mut acceptor, &payload).await < 2000);
+        assert!(matches!(acceptor.reader.read_frame().await, Err(FrameError::TooLong { length: 80_001, .. })));
+        acceptor.reader.allow(80_001);
+        assert_eq!(acceptor.reader.read_frame().await.unwrap().unwrap().payload, payload);
+        dialer.send(&mut acceptor, &payload).await;
+    }
+
+    #[tokio::test]
+    async fn a_packed_frame_without_a_kind_or_with_an_undefined_number_is_an_error() {
+        let read = async |packed: &[u8]| {
+            let mut end = End::new(accept);
+            end.reader.io.get_mut().extend(encode_frame(PACKED, &[packed]));
+            end.reader.read_frame().await.unwrap_err()
+        };
+        assert!(matches!(read(&[0, 0]).await, FrameError::Empty));
+        assert!(matches!(read(&[100, 1, 2, 9, 0]).await, FrameError::Packed(UnpackError::Undefined(9))));
+    }
+}
