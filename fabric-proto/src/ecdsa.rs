@@ -86,10 +86,12 @@ impl<'a> EcdsaSignature<'a> {
 
     /// True when `s` is at most half the order of the curve.
     pub fn is_low_s(&self, curve: Curve) -> bool {
-        match curve.complement(self.s) {
-            Some(other) => is_at_most(self.s, der::strip_leading_zeros(&other)),
-            None => false,
-        }
+        let order = curve.order();
+        let Some(padding) = order.len().checked_sub(self.s.len()) else {
+            return false;
+        };
+        let half = order.iter().zip([&0].into_iter().chain(order)).map(|(octet, above)| octet >> 1 | above << 7);
+        std::iter::repeat_n(0, padding).chain(self.s.iter().copied()).le(half)
     }
 
     /// Both integers, padded with leading zeros to `LENGTH`; `None` if one is longer.

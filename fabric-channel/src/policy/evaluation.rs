@@ -139,12 +139,15 @@ impl SignaturePolicy {
     /// True if these distinct signers satisfy the policy.
     #[must_use]
     pub fn is_satisfied_by(&self, signers: &[Identity]) -> bool {
-        let mut used = vec![false; signers.len()];
-        self.evaluate(&self.rule, signers, &mut used)
+        // An envelope has one signer, and is checked against the policies of many organizations.
+        match signers {
+            [_] => self.evaluate(&self.rule, signers, &mut [false]),
+            _ => self.evaluate(&self.rule, signers, &mut vec![false; signers.len()]),
+        }
     }
 
     /// Each leaf takes the first unused signer that fits; each threshold tries all its rules and keeps what succeeded.
-    fn evaluate(&self, rule: &Rule, signers: &[Identity], used: &mut Vec<bool>) -> bool {
+    fn evaluate(&self, rule: &Rule, signers: &[Identity], used: &mut [bool]) -> bool {
         match rule {
             Rule::SignedBy(index) => {
                 let principal = &self.principals[*index];
@@ -160,10 +163,12 @@ impl SignaturePolicy {
             Rule::NOutOf { n, rules } => {
                 let mut satisfied = 0;
                 for rule in rules {
-                    let mut attempt = used.clone();
-                    if self.evaluate(rule, signers, &mut attempt) {
+                    // A leaf that fails has taken no signer.
+                    let before = matches!(rule, Rule::NOutOf { .. }).then(|| used.to_vec());
+                    if self.evaluate(rule, signers, used) {
                         satisfied += 1;
-                        *used = attempt;
+                    } else if let Some(before) = before {
+                        used.copy_from_slice(&before);
                     }
                 }
                 satisfied >= *n
