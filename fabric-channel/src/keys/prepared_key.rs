@@ -2,7 +2,8 @@
 //!
 //! ECDSA checks whether `(e / s) G + (r / s) Q` has the x coordinate `r`, where `G` is the curve's base point and `Q`
 //! the key. Without precomputation most of the time goes into doubling `Q`. A table of multiples avoids all doublings
-//! and cuts the time to a third, which pays for a key that signs thousands of envelopes or blocks.
+//! and cuts the time to a third, or to a tenth with vector instructions (`lanes`). That pays for a key that signs
+//! thousands of envelopes or blocks.
 //!
 //! The verdict equals the library's for every signature. The tests compare the two, also in edge cases that random
 //! signatures never reach, and compare the arithmetic with formally verified code. All inputs are public, so nothing is
@@ -10,6 +11,8 @@
 
 #[cfg(test)]
 mod arithmetic_tests;
+#[cfg(target_arch = "x86_64")]
+mod lanes;
 mod multiples;
 mod point;
 
@@ -20,11 +23,17 @@ use aws_lc_rs::digest::Digest;
 use crrl::field::{GFp256 as FieldElement, ModInt256};
 use fabric_proto::ecdsa::EcdsaSignature;
 
-use self::multiples::Multiples;
-use self::point::{Point, Sum};
+use self::multiples::{BaseMultiples, KeyMultiples};
+use self::point::{Abscissa, Point, Sum};
 
 /// A public key with multiples of its point.
-pub(crate) struct PreparedKey(Multiples);
+pub(crate) struct PreparedKey(Table);
+
+enum Table {
+    Portable(KeyMultiples<Point>),
+    #[cfg(target_arch = "x86_64")]
+    Lanes(lanes::Key),
+}
 
 impl fmt::Debug for PreparedKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,12 +51,24 @@ impl PreparedKey {
     /// Prepares a key that is known to be a point of the curve. Takes as long as a library needs for some fifteen
     /// signatures.
     pub(crate) fn new(octets: &KeyOctets) -> Self {
-        let coordinate = |from: usize| {
-            let least_first: [u8; 32] = std::array::from_fn(|at| octets[from + 31 - at]);
-            FieldElement::decode_reduce(&least_first)
-        };
-        Self(Multiples::new(Point { x: coordinate(1), y: coordinate(33) }))
+        #[cfg(target_arch = "x86_64")]
+        if let Some(key) = lanes::Key::new(point_of(octets)) {
+            return Self(Table::Lanes(key));
+        }
+        Self::portable(octets)
     }
+
+    fn portable(octets: &KeyOctets) -> Self {
+        Self(Table::Portable(KeyMultiples::new(point_of(octets))))
+    }
+}
+
+fn point_of(octets: &KeyOctets) -> Point {
+    let coordinate = |from: usize| {
+        let least_first: [u8; 32] = std::array::from_fn(|at| octets[from + 31 - at]);
+        FieldElement::decode_reduce(&least_first)
+    };
+    Point { x: coordinate(1), y: coordinate(33) }
 }
 
 /// A signature that is waiting to be verified under a prepared key.
@@ -73,34 +94,54 @@ impl PendingSignature {
         Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e) })
     }
 
-    /// Verifies the signature alone.
-    pub(crate) fn verify(&self) -> bool {
-        verify_all(&[self]) == [true]
+    /// As [`verify_all`] for this signature alone.
+    pub(crate) fn verify(&self) -> Option<bool> {
+        verify_all(&[self]).pop().flatten()
     }
 
-    /// True if `r` is the x coordinate of this sum modulo the order. The order is slightly below the prime, so x may be
+    /// True if `r` is this x coordinate modulo the order. The order is slightly below the prime, so x may be
     /// r + n.
-    fn agrees_with(&self, sum: &Sum) -> bool {
+    fn agrees_with(&self, x: Abscissa) -> bool {
         let r = limbs(&self.r.encode32());
-        let has_x = |[a, b, c, d]: [u64; LIMBS]| sum.has_x(FieldElement::from_w64le(a, b, c, d));
+        let has_x = |[a, b, c, d]: [u64; LIMBS]| x.is(FieldElement::from_w64le(a, b, c, d));
         has_x(r) || plus_order(r).is_some_and(has_x)
     }
 }
 
-/// Verifies signatures as a batch that shares its inversions. Needs 5 KiB of memory per signature.
-pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<bool> {
+/// Verifies signatures as a batch that shares its inversions. Needs 5 KiB of memory per signature. Gives no verdict on
+/// a signature whose summands coincide in a way that the lanes do not cover.
+pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     let mut s_inverses: Vec<Scalar> = batch.iter().map(|pending| pending.s).collect();
     Scalar::batch_invert(&mut s_inverses);
-    let summands = |(pending, s_inverse): (&&PendingSignature, Scalar)| {
-        let factor = |scalar: Scalar| limbs(&(scalar * s_inverse).encode32());
-        let mut summands = Vec::with_capacity(2 * multiples::ROWS);
-        summands.extend(BASE_POINT.summands(factor(pending.e)));
-        summands.extend(pending.key.0.summands(factor(pending.r)));
-        summands
-    };
-    let mut sums: Vec<Vec<Point>> = batch.iter().zip(s_inverses).map(summands).collect();
+    let mut sums: Vec<Vec<Point>> = Vec::new();
+    #[cfg(target_arch = "x86_64")]
+    let mut for_lanes = Vec::new();
+    for (pending, s_inverse) in batch.iter().zip(s_inverses) {
+        let factors = [pending.e, pending.r].map(|scalar| limbs(&(scalar * s_inverse).encode32()));
+        match &pending.key.0 {
+            Table::Portable(multiples) => sums.push(summands(multiples, factors)),
+            #[cfg(target_arch = "x86_64")]
+            Table::Lanes(key) => for_lanes.push((key, factors)),
+        }
+    }
     point::add_neighbours(&mut sums);
-    batch.iter().zip(sums).map(|(pending, points)| pending.agrees_with(&points.into_iter().collect())).collect()
+    let mut sums = sums.into_iter().map(Sum::from_iter);
+    #[cfg(target_arch = "x86_64")]
+    let mut from_lanes = lanes::abscissas(&for_lanes);
+    let verdict = |pending: &&PendingSignature| match pending.key.0 {
+        Table::Portable(_) => Some(sums.next()?.abscissa().is_some_and(|x| pending.agrees_with(x))),
+        #[cfg(target_arch = "x86_64")]
+        Table::Lanes(_) => Some(pending.agrees_with(from_lanes.next()??)),
+    };
+    batch.iter().map(verdict).collect()
+}
+
+/// Points whose sum is that of the products of the base point and the key with their factors.
+fn summands(key: &KeyMultiples<Point>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
+    let mut summands = Vec::with_capacity(BaseMultiples::<Point>::ROWS + KeyMultiples::<Point>::ROWS);
+    let entries = BASE_POINT.summands(of_base).chain(key.summands(of_key));
+    entries.for_each(|(point, is_negated)| summands.push(point.negated_if(is_negated)));
+    summands
 }
 
 /// Little-endian octets to little-endian limbs.
@@ -124,7 +165,7 @@ fn plus_order(r: [u64; LIMBS]) -> Option<[u64; LIMBS]> {
 }
 
 /// The table of the base point.
-static BASE_POINT: LazyLock<Multiples> = LazyLock::new(|| Multiples::new(GENERATOR));
+static BASE_POINT: LazyLock<BaseMultiples<Point>> = LazyLock::new(|| BaseMultiples::new(GENERATOR));
 
 /// Limbs of 64 bits in 256.
 const LIMBS: usize = 4;
@@ -165,11 +206,13 @@ mod tests {
         let digest = Digest::import_less_safe(&e.to_repr(), &SHA256).unwrap();
         let library = ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).unwrap();
         let expected = library.verify_digest_sig(&digest, &encoded).is_ok();
-        let pending = EcdsaSignature::parse_lenient(&encoded)
-            .and_then(|signature| PendingSignature::new(Arc::new(PreparedKey::new(key)), &digest, &signature));
-        let is_good = pending.is_some_and(|pending| pending.verify());
-        assert_eq!(is_good, expected, "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");
-        is_good
+        let [portable, fastest] = [PreparedKey::portable, PreparedKey::new].map(|prepare| {
+            let pending = EcdsaSignature::parse_lenient(&encoded)
+                .and_then(|signature| PendingSignature::new(Arc::new(prepare(key)), &digest, &signature));
+            pending.map_or(Some(false), |pending| pending.verify())
+        });
+        assert_eq!([portable, fastest.or(portable)], [Some(expected); 2], "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");
+        expected
     }
 
     /// Scalars without any pattern, the same in every run.
@@ -250,27 +293,46 @@ mod tests {
             let [r, s, e] = [r, s, e].map(|scalar| super::Scalar::decode(&least_first(scalar)).unwrap());
             PendingSignature { key: key.clone(), r, s, e }
         };
-        let prepared = |secret: Scalar| {
-            let key = ProjectivePoint::GENERATOR * secret;
-            Arc::new(PreparedKey::new(&key.to_affine().to_sec1_point(false).as_bytes().try_into().unwrap()))
+        let octets = |secret: Scalar| -> KeyOctets {
+            (ProjectivePoint::GENERATOR * secret).to_affine().to_sec1_point(false).as_bytes().try_into().unwrap()
         };
+        let prepared = |secret: Scalar| Arc::new(PreparedKey::portable(&octets(secret)));
         // The only two summands are 5 G and Q, next to each other: the same point, then opposite ones.
         let five = Scalar::from(5_u64);
         let r = x_of(ProjectivePoint::GENERATOR * five.double());
         let mut batch = vec![pending(&prepared(five), [r, r, r * five]), pending(&prepared(-five), [r, r, r * five])];
-        let mut expected = vec![true, false];
+        let mut expected = vec![Some(true), Some(false)];
         let mut scalars = scalars();
         let secret = scalars.next().unwrap();
-        let key = prepared(secret);
-        for number in 0..100 {
+        let keys = [prepared(secret), Arc::new(PreparedKey::new(&octets(secret)))];
+        for number in 0..300 {
             let [k, e, other] = std::array::from_fn(|_| scalars.next().unwrap());
             let r = x_of(ProjectivePoint::GENERATOR * k);
             let s = (e + r * secret) * k.invert().unwrap();
             let is_good = number % 3 != 0;
-            batch.push(pending(&key, [r, s, if is_good { e } else { other }]));
-            expected.push(is_good);
+            batch.push(pending(&keys[(number % 4).min(1)], [r, s, if is_good { e } else { other }]));
+            expected.push(Some(is_good));
         }
-        assert_eq!(verify_all(&batch.iter().collect::<Vec<_>>()), expected);
+        for count in (0..24).chain([batch.len()]) {
+            assert_eq!(verify_all(&batch[..count].iter().collect::<Vec<_>>()), expected[..count]);
+        }
+    }
+
+    /// With `Q = G`, the first summands of both factors are equal or opposite. They meet in one lane, or between two.
+    #[test]
+    fn it_is_that_of_the_library_where_summands_coincide() {
+        let key = ProjectivePoint::GENERATOR.to_affine().to_sec1_point(false).as_bytes().try_into().unwrap();
+        let ones =
+            |bits: u32, count| (0..count).fold(Scalar::ZERO, |sum, _| sum * Scalar::from(1_u64 << bits) + Scalar::ONE);
+        for (of_base, of_key) in [(ones(10, 8), ones(7, 16)), (ones(10, 1), ones(7, 7)), (ones(10, 2), ones(7, 3))] {
+            for of_key in [of_key, of_key - Scalar::from(2_u64)] {
+                let r = x_of(ProjectivePoint::GENERATOR * (of_base + of_key));
+                let s = r * of_key.invert().unwrap();
+                assert!(verdict(&key, [r, s, of_base * s]));
+                let (r, s) = (r.double(), s.double());
+                assert!(!verdict(&key, [r, s, of_base * s]), "the same summands");
+            }
+        }
     }
 
     /// x is compared modulo the order. Fewer than one signature in 2^128 has a larger one, so they are made here.

@@ -61,7 +61,7 @@ const PROVEN_SCALAR: Proven = proven!(
 
 /// Integers of 256 bits whose limbs are those at which carries begin and end, the modulus and its neighbours among
 /// them. In an order without a pattern.
-fn integers(modulus: Limbs) -> Vec<Limbs> {
+pub(super) fn integers(modulus: Limbs) -> Vec<Limbs> {
     let mut ends = vec![0, 1, u64::MAX, 0xffff_ffff, 0xffff_ffff_0000_0001];
     ends.extend([modulus[0] - 1, modulus[0].wrapping_add(1)]);
     let count = ends.len().pow(4);

@@ -5,7 +5,7 @@
 //! dbl-2008-s-1). Every case is covered: the point at infinity, the same point, the opposite one. Not constant-time:
 //! signatures are public.
 
-use std::ops::{AddAssign, Neg};
+use std::ops::AddAssign;
 
 use crrl::field::GFp256 as FieldElement;
 
@@ -26,18 +26,36 @@ pub(super) struct Sum {
     zzz: FieldElement,
 }
 
+/// An x coordinate as a fraction, which saves the division.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Abscissa {
+    numerator: FieldElement,
+    denominator: FieldElement,
+}
+
+impl Abscissa {
+    /// None if the denominator is zero.
+    pub(super) fn new(numerator: FieldElement, denominator: FieldElement) -> Option<Self> {
+        (!is_zero(denominator)).then_some(Self { numerator, denominator })
+    }
+
+    pub(super) fn is(&self, x: FieldElement) -> bool {
+        is_zero(x * self.denominator - self.numerator)
+    }
+}
+
 impl Sum {
     /// The sum of no points: the point at infinity.
     pub(super) const EMPTY: Self =
         Self { x: FieldElement::ONE, y: FieldElement::ONE, zz: FieldElement::ZERO, zzz: FieldElement::ZERO };
 
-    pub(super) fn is_infinity(&self) -> bool {
+    fn is_infinity(&self) -> bool {
         is_zero(self.zz)
     }
 
-    /// True if this is the x coordinate of the sum; always false at infinity.
-    pub(super) fn has_x(&self, x: FieldElement) -> bool {
-        !self.is_infinity() && is_zero(x * self.zz - self.x)
+    /// None at infinity.
+    pub(super) fn abscissa(&self) -> Option<Abscissa> {
+        Abscissa::new(self.x, self.zz)
     }
 
     pub(super) fn doubled(&self) -> Self {
@@ -131,19 +149,17 @@ impl AddAssign<Point> for Sum {
 }
 
 impl Point {
+    /// Has no branch, which would be mispredicted half of the time.
+    pub(super) fn negated_if(mut self, is_negated: bool) -> Self {
+        self.y.set_cond(&-self.y, u32::from(is_negated).wrapping_neg());
+        self
+    }
+
     /// Adds a point with another x; `inverse` is `1 / (other.x - self.x)`.
     fn plus(self, other: Self, inverse: FieldElement) -> Self {
         let slope = (other.y - self.y) * inverse;
         let x = slope.square() - self.x - other.x;
         Self { x, y: slope * (self.x - x) - self.y }
-    }
-}
-
-impl Neg for Point {
-    type Output = Self;
-
-    fn neg(self) -> Self {
-        Self { x: self.x, y: -self.y }
     }
 }
 

@@ -77,6 +77,15 @@ impl PublicKey {
         }
     }
 
+    /// Notes that this process has just made a signature with the private half of this key, so that
+    /// [`crate::BlockVerifier`] need not verify it. Never call it for a signature from elsewhere, a token included.
+    /// [`Self::verify`] is not affected.
+    pub fn note_own_signature(&self, message: &[u8], signature: &[u8]) {
+        if let Ok(claim) = Claim::new(self, SigningHash::Sha256, message, signature) {
+            VALID.insert(&claim.fingerprint, Witness::Local);
+        }
+    }
+
     /// The library's verdict on an ECDSA signature.
     fn has_signed_digest(&self, digest: &Digest, signature: &EcdsaSignature<'_>) -> bool {
         match (&self.0.p224, &self.0.fabric_key) {
@@ -174,14 +183,15 @@ pub(crate) struct Deferred {
 }
 
 impl Deferred {
-    /// The final verdict, given that of the tables. Remembers a valid signature.
-    fn conclude(&self, by_tables: bool) -> bool {
-        let is_good = TABLES.confirm(by_tables, || {
+    /// The final verdict, given that of the tables if they have one. Remembers a valid signature.
+    fn conclude(&self, by_tables: Option<bool>) -> bool {
+        let by_library = || {
             let (r, s) = &self.signature;
             EcdsaSignature::new(r, s).is_some_and(|signature| self.key.has_signed_digest(&self.digest, &signature))
-        });
+        };
+        let is_good = by_tables.map_or_else(by_library, |is_good| TABLES.confirm(is_good, by_library));
         if is_good {
-            VALID.insert(&self.fingerprint, Witness::Tables);
+            VALID.insert(&self.fingerprint, Witness::Local);
         }
         is_good
     }
@@ -222,7 +232,7 @@ impl Verification {
 
 /// True if the signature is known to be valid, for a decision that is local to this process.
 fn is_known_here(fingerprint: &Fingerprint) -> bool {
-    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Tables } else { Witness::Library })
+    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Local } else { Witness::Library })
 }
 
 fn good_or_wrong(is_good: bool) -> Result<(), SignatureError> {
@@ -295,6 +305,18 @@ mod tests {
                 assert_eq!(key.verify_over(hash, message, signature), Err(SignatureError::Wrong));
             }
         }
+    }
+
+    #[test]
+    fn an_own_signature_is_believed_under_its_key_and_only_locally() {
+        let ((key, _), (other_key, sign)) = (frequent_key("own"), frequent_key("not own"));
+        // A wrong signature shows that nothing is verified.
+        let (signature, hash, wrong) = (sign(b"another"), SigningHash::Sha256, Err(SignatureError::Wrong));
+        key.note_own_signature(b"block", &signature);
+        assert_eq!(key.begin_verifying(hash, b"block", &signature).verdict(), Ok(()));
+        assert_eq!(key.verify(b"block", &signature), wrong);
+        assert_eq!(key.begin_verifying(SigningHash::Sha3, b"block", &signature).verdict(), wrong);
+        assert_eq!(other_key.begin_verifying(hash, b"block", &signature).verdict(), wrong);
     }
 
     #[test]
