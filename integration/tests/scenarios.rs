@@ -41,7 +41,7 @@ fn two_leaders_just_under_the_timeout_cost_little_once_they_are_noticed() {
 }
 
 #[test]
-fn a_leader_just_under_the_limit_of_the_pace_costs_a_quarter_at_most() {
+fn a_leader_just_under_the_limit_of_the_pace_costs_three_tenths_at_most() {
     holds("slow-leader-pace");
 }
 

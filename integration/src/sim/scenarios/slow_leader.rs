@@ -24,7 +24,7 @@ pub fn two_under_the_timeout(report: &mut Report) -> anyhow::Result<()> {
 }
 
 pub fn under_the_pace(report: &mut Report) -> anyhow::Result<()> {
-    unnoticed(slow_leader::under_the_pace, SHARE_KEPT, report)
+    unnoticed(slow_leader::under_the_pace, SHARE_KEPT_UNNOTICED, report)
 }
 
 pub fn under_raised_limits(report: &mut Report) -> anyhow::Result<()> {
@@ -102,8 +102,12 @@ const AFTER: Duration = Duration::from_secs(600);
 const LIVES: Duration = AFTER.saturating_add(Duration::from_secs(90));
 const LIVES_UNNOTICED: Duration = Duration::from_secs(360);
 
-/// Of the fair throughput, whatever a leader does that cannot raise its limits.
+/// Of the fair throughput, once the slow leaders are replaced.
 const SHARE_KEPT: f64 = 0.75;
+
+/// Of the fair throughput, under a leader that cannot raise its limit of four accept times. A fair instance takes less
+/// than three, because PROPOSE waits for no sync.
+const SHARE_KEPT_UNNOTICED: f64 = 0.7;
 
 /// Of the fair throughput of a group whose votes take 33 ms, if they can be made to look as if they took 50 ms.
 const SHARE_KEPT_RAISED: f64 = 0.45;
