@@ -246,6 +246,19 @@ impl SigningIdentity {
         self.key.sign(message)
     }
 
+    /// Signs a block, and spares a frontend in this process its verification. That frontend still verifies what a
+    /// token has signed, or a key that is not the certificate's.
+    ///
+    /// # Errors
+    /// The token fails.
+    pub fn sign_block(&self, preimage: &[u8]) -> Result<Vec<u8>, TokenError> {
+        let signature = self.key.try_sign(preimage)?;
+        if self.key.token().is_none() && self.key.is_key_of(&self.certificate) {
+            self.certificate.public_key().note_own_signature(preimage, &signature);
+        }
+        Ok(signature)
+    }
+
     /// The identity as a `SerializedIdentity` message: MSP ID and certificate in PEM. It is the creator in signature
     /// headers.
     #[must_use]

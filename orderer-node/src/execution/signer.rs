@@ -84,7 +84,7 @@ impl BlockSigner {
             SignatureStyle::Identifier(id) => SignerHeader::from_identifier(id, nonce),
         };
         let preimage = signature_preimage(value, &header, header_der);
-        let signature = self.identity.key().try_sign(&preimage)?;
+        let signature = self.identity.sign_block(&preimage)?;
         Ok(header.into_signature(signature.into()))
     }
 
