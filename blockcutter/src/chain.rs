@@ -22,7 +22,7 @@ use mod_smart::{InstanceId, ReplicaId, View, Voters};
 use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
-use crate::ordered::OrderedDigests;
+use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::{CutBlock, SkipReason};
 pub use crate::tip::Tip;
 
@@ -164,6 +164,16 @@ impl Chain {
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
+        self.on_digested(at, (envelope, envelope.digest()), sequence)
+    }
+
+    /// Like [`Self::on_envelope`], for a caller that has the envelope's digest.
+    pub(crate) fn on_digested(
+        &mut self,
+        at: InstanceId,
+        (envelope, digest): (&Envelope, EnvelopeDigest),
+        sequence: u64,
+    ) -> Result<Vec<CutBlock>, SkipReason> {
         if self.is_moved {
             return Err(SkipReason::Moved);
         }
@@ -173,12 +183,12 @@ impl Chain {
             return Err(SkipReason::TooLarge { size, size_max });
         }
         if sequence != self.config.sequence() {
-            if self.ordered.contains(&envelope.digest()) {
+            if self.ordered.contains(&digest) {
                 return Err(SkipReason::Duplicate);
             }
             permit(&self.config, envelope)?;
         }
-        self.remember(envelope)?;
+        self.remember(digest)?;
         // Copied, so that a waiting envelope does not keep the whole request body in memory.
         let cuts = self.cutter.on_envelope(size, Bytes::copy_from_slice(envelope.bytes()));
         Ok(self.chain_all(at, cuts))
@@ -208,7 +218,7 @@ impl Chain {
             return Err(SkipReason::OtherSequence { current, found: sequence });
         }
         let config = self.next_config(envelope)?;
-        self.remember(envelope)?;
+        self.remember(envelope.digest())?;
         let cuts = self.cutter.on_config(Bytes::copy_from_slice(envelope.bytes()));
         let mut blocks = self.chain_all(at, cuts);
         if let Some(block) = blocks.last_mut() {
@@ -245,8 +255,8 @@ impl Chain {
         self.tip.number.saturating_add(1)
     }
 
-    fn remember(&mut self, envelope: &Envelope) -> Result<(), SkipReason> {
-        if self.ordered.insert(envelope.digest()) { Ok(()) } else { Err(SkipReason::Duplicate) }
+    fn remember(&mut self, digest: EnvelopeDigest) -> Result<(), SkipReason> {
+        if self.ordered.insert(digest) { Ok(()) } else { Err(SkipReason::Duplicate) }
     }
 
     fn chain_all(&mut self, at: InstanceId, cuts: Cuts<Bytes>) -> Vec<CutBlock> {

@@ -23,6 +23,7 @@ use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
 use crate::opening::{Opening, Way};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
+use crate::ordered::EnvelopeDigest;
 use crate::ordering::forgetting::Tombstone;
 use crate::output::{Output, SkipReason};
 use crate::tip::Tip;
@@ -48,6 +49,9 @@ pub struct Stretch {
     pub is_moved: bool,
 }
 
+/// Takes the channel and the digest of an envelope.
+pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
+
 impl Ordering {
     /// A group that has ordered nothing.
     #[must_use]
@@ -63,12 +67,23 @@ impl Ordering {
 
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
+        self.apply_noting(at, (client, body), out, &mut |_, _| {});
+    }
+
+    /// Like [`Self::apply`], and notes each ordinary envelope that is ordered now or was ordered before.
+    pub fn apply_noting(
+        &mut self,
+        at: InstanceId,
+        (client, body): (Client, &Bytes),
+        out: &mut Vec<Output>,
+        note: &mut Note<'_>,
+    ) {
         let commands = match command::decode(body.clone()) {
             Ok(commands) => commands,
             Err(error) => return out.push(Output::Skipped { channel: None, reason: error.into() }),
         };
         for command in commands {
-            self.on_command(at, client, command, out);
+            self.on_command(at, client, command, out, note);
         }
     }
 
@@ -134,10 +149,17 @@ impl Ordering {
         self.opening_votes.iter()
     }
 
-    fn on_command(&mut self, at: InstanceId, client: Client, command: Command, out: &mut Vec<Output>) {
+    fn on_command(
+        &mut self,
+        at: InstanceId,
+        client: Client,
+        command: Command,
+        out: &mut Vec<Output>,
+        note: &mut Note<'_>,
+    ) {
         match (command, client) {
             (Command::Envelopes { channel, sequence, envelopes }, _) => {
-                self.on_envelopes(at, (channel, sequence), envelopes, out);
+                self.on_envelopes(at, (channel, sequence), envelopes, out, note);
             }
             (Command::Config { channel, sequence, envelope }, _) => {
                 self.on_config(at, (channel, sequence), envelope, out);
@@ -181,6 +203,7 @@ impl Ordering {
         (channel, sequence): (ChannelId, u64),
         envelopes: Vec<Bytes>,
         out: &mut Vec<Output>,
+        note: &mut Note<'_>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return match self.tombstones.get(&channel) {
@@ -192,12 +215,19 @@ impl Ordering {
         let mut left_over = Vec::new();
         for envelope in envelopes {
             let admitted = admit_envelope(&channel, envelope).map_err(SkipReason::from);
-            let ordered = admitted.and_then(|envelope| match chain.on_envelope(at, &envelope, sequence) {
-                Err(SkipReason::Moved) => {
-                    left_over.push(envelope.bytes().clone());
-                    Ok(Vec::new())
+            let ordered = admitted.and_then(|envelope| {
+                let digest = envelope.digest();
+                match chain.on_digested(at, (&envelope, digest), sequence) {
+                    Err(SkipReason::Moved) => {
+                        left_over.push(envelope.bytes().clone());
+                        Ok(Vec::new())
+                    }
+                    ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {
+                        note(&channel, digest);
+                        ordered
+                    }
+                    skipped => skipped,
                 }
-                ordered => ordered,
             });
             match ordered {
                 Ok(blocks) => out.extend(blocks.into_iter().map(Output::Block)),

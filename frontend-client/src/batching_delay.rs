@@ -16,12 +16,18 @@ use crate::limits::{BATCH_FOLLOWED_WITHIN, BATCH_WAIT_MAX, BATCHES_APART};
 /// The latencies of acknowledgements, and when the last batch was sent.
 #[derive(Debug, Default)]
 pub(crate) struct BatchingDelay {
-    /// The moving average of the latency.
+    acknowledgements: Latencies,
+    sent_at: Option<Instant>,
+}
+
+/// The usual and the fastest of recent latencies.
+#[derive(Debug, Default)]
+pub(crate) struct Latencies {
+    /// The moving average.
     usual: Duration,
     /// The fastest of the period before and of this one.
     fastest: [Option<Duration>; 2],
     period_began: Option<Instant>,
-    sent_at: Option<Instant>,
 }
 
 impl BatchingDelay {
@@ -32,6 +38,25 @@ impl BatchingDelay {
 
     /// Records the latency of an acknowledgement.
     pub(crate) fn on_held(&mut self, took: Duration, now: Instant) {
+        self.acknowledgements.add(took, now);
+    }
+
+    /// Until when a partial batch waits whose first envelope came at `first`; `None` if it does not wait.
+    pub(crate) fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
+        let is_alone = first >= self.sent_at? + BATCH_FOLLOWED_WITHIN;
+        self.waits_at_least(if is_alone { Duration::ZERO } else { BATCHES_APART }, now)
+    }
+
+    /// The same for a batch that waits for `least` after the one before it, or longer if the nodes are overloaded.
+    pub(crate) fn waits_at_least(&self, least: Duration, now: Instant) -> Option<Instant> {
+        let (fastest, sent_at) = (self.acknowledgements.fastest()?, self.sent_at?);
+        let wait = (self.acknowledgements.usual.saturating_sub(fastest) / 2).clamp(least, BATCH_WAIT_MAX);
+        Some(sent_at + wait).filter(|until| wait >= WAIT_MIN && *until > now)
+    }
+}
+
+impl Latencies {
+    pub(crate) fn add(&mut self, took: Duration, now: Instant) {
         if self.period_began.is_none_or(|began| now >= began + PERIOD) {
             self.period_began = Some(now);
             self.fastest = [self.fastest[1], None];
@@ -40,17 +65,16 @@ impl BatchingDelay {
         self.usual = (self.usual * (SMOOTHING - 1) + took) / SMOOTHING;
     }
 
-    /// Until when a partial batch waits whose first envelope came at `first`; `None` if it does not wait.
-    pub(crate) fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
-        let (fastest, sent_at) = (self.fastest.iter().flatten().min()?, self.sent_at?);
-        let is_alone = first >= sent_at + BATCH_FOLLOWED_WITHIN;
-        let least = if is_alone { Duration::ZERO } else { BATCHES_APART };
-        let wait = (self.usual.saturating_sub(*fastest) / 2).clamp(least, BATCH_WAIT_MAX);
-        Some(sent_at + wait).filter(|until| wait >= WAIT_MIN && *until > now)
+    pub(crate) const fn usual(&self) -> Duration {
+        self.usual
+    }
+
+    pub(crate) fn fastest(&self) -> Option<Duration> {
+        self.fastest.iter().flatten().min().copied()
     }
 }
 
-/// How long the fastest acknowledgement is remembered, at least.
+/// How long the fastest latency is remembered, at least.
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// The newest latency has this reciprocal weight in the average.

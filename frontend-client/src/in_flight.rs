@@ -142,6 +142,11 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.delay.waits_until(first, now)
     }
 
+    /// The same for a batch that was gathered already. It waits only for overloaded nodes.
+    pub fn gathered_waits_until(&self, now: Instant) -> Option<Instant> {
+        self.delay.waits_at_least(Duration::ZERO, now)
+    }
+
     /// The requests that are not held yet, in the order of their numbers.
     pub fn unheld(&self) -> impl DoubleEndedIterator<Item = Sealed<Request>> + ExactSizeIterator {
         self.unheld.iter().map(|sequence| self.requests[sequence].sealed())
@@ -149,6 +154,17 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// Numbers a body, seals it and sends it to every node.
     pub fn submit(&mut self, body: Bytes, waiters: Vec<W>, now: Instant) {
+        self.submit_abridged(body, waiters, now, |_, _| None);
+    }
+
+    /// The same, where `abridge` may give a shorter frame for a node. A request that is sent again is whole.
+    pub fn submit_abridged(
+        &mut self,
+        body: Bytes,
+        waiters: Vec<W>,
+        now: Instant,
+        abridge: impl Fn(ReplicaId, &Sealed<Request>) -> Option<Bytes>,
+    ) {
         let sequence = self.next;
         self.next = sequence.next();
         let request = Request { id: RequestId { client: self.client, session: self.session, sequence }, body };
@@ -158,8 +174,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         let digest = sealed.digest();
         let request =
             Outstanding { digest, frame, request_at, held: Voters::NONE, is_settled: false, sent_at: now, waiters };
-        for (node, state) in self.nodes.iter().zip(&mut self.states) {
-            if state.is_connected && !node.send(request.frame.clone()) {
+        for ((node, state), replica) in self.nodes.iter().zip(&mut self.states).zip(self.view.replicas()) {
+            if state.is_connected && !node.send(abridge(replica, &sealed).unwrap_or_else(|| request.frame.clone())) {
                 state.owe(sequence, now);
                 node.observe(Observation::Lagging(true));
             }

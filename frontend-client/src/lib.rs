@@ -1,13 +1,14 @@
 //! The decisions of a frontend as a client of an ordering group.
 //!
 //! The programs, the simulator and the laboratory share this crate. It is pure: it reads no clock and touches no
-//! socket. [`in_flight`] follows requests until `f + 1` nodes hold them. [`pushed_blocks`], [`tally`] and
-//! [`body_search`] turn what nodes push into certified blocks.
+//! socket. [`dispatch`] decides which frontend of a group submits an envelope. [`in_flight`] follows requests until
+//! `f + 1` nodes hold them. [`pushed_blocks`], [`tally`] and [`body_search`] turn what nodes push into certified blocks.
 #![forbid(unsafe_code)]
 
 mod batching_delay;
 pub mod body_search;
 mod deprecated;
+pub mod dispatch;
 pub mod finality;
 pub mod in_flight;
 pub mod limits;

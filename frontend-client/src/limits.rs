@@ -24,6 +24,50 @@ pub const BATCH_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
 /// The interval between batches while envelopes come that closely.
 pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
+/// The longest time that the leader's frontend gathers envelopes for a block, and a pause between them that ends it.
+pub const GATHER_MAX: Duration = Duration::from_millis(25);
+/// See [`GATHER_MAX`].
+pub const GATHER_QUIET: Duration = Duration::from_millis(3);
+
+/// An envelope waits for another frontend's request for this time plus [`DECISIONS_PER_PATIENCE`] usual decisions, up
+/// to [`PATIENCE_MAX`]. The leader timeout lets a leader take about as long.
+pub const PATIENCE_MIN: Duration = Duration::from_millis(100);
+/// See [`PATIENCE_MIN`].
+pub const DECISIONS_PER_PATIENCE: u32 = 4;
+/// See [`PATIENCE_MIN`].
+pub const PATIENCE_MAX: Duration = Duration::from_secs(2);
+
+/// A large envelope may reach the leader later than a follower. So it waits longer, up to [`PATIENCE_FOR_SIZE_MAX`].
+pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
+/// See [`PATIENCE_PER_MIB`].
+pub const PATIENCE_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
+
+/// Envelopes are forwarded only if the fastest recent decision took no longer: the members are near each other.
+pub const FORWARD_DECISION_MAX: Duration = Duration::from_millis(15);
+
+/// The most that forwarding adds to what the leader sends.
+pub const FORWARD_LEADER_BYTES_PER_S: usize = 24 << 20;
+
+/// A larger envelope is worth a request of its own.
+pub const FORWARDED_ENVELOPE_BYTES_MAX: usize = 64 << 10;
+
+/// Bytes of one member's forwarded envelopes that the leader's frontend holds unacknowledged. It drops further ones.
+pub const FORWARDED_BYTES_MAX: usize = 2 << 20;
+
+/// Envelopes that wait are announced to the leader when they have so many bytes, or are [`ANNOUNCED_ENVELOPES_MAX`].
+pub const ANNOUNCED_BYTES_MIN: usize = 64 << 10;
+/// See [`ANNOUNCED_BYTES_MIN`].
+pub const ANNOUNCED_ENVELOPES_MAX: usize = 512;
+
+/// Envelopes whose copies a frontend recognises. They take 2 MiB.
+pub const RECENT_ENVELOPES: usize = 1 << 15;
+
+/// Pairs of connection and channel of which a frontend remembers whether they send to all orderers. They take 0.5 MiB.
+pub const SOURCES_MAX: usize = 4096;
+
+/// Requests of all frontends that one of them follows to their decision. They take 0.1 MiB.
+pub const UNDER_WAY_MAX: usize = 1024;
+
 /// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is batched, so the
 /// batchs grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
@@ -114,6 +158,7 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 // A request that waits for its turn must be on its way before its client gives up.
 const _: () = assert!(RESEND_AFTER.as_secs() < SUBMIT_TIMEOUT.as_secs());
+const _: () = assert!(2 * PATIENCE_MAX.as_secs() + 2 < SUBMIT_TIMEOUT.as_secs());
 const _: () = assert!(PING_INTERVAL.as_secs() * 2 < SILENCE_MAX.as_secs());
 const _: () = assert!(WINDOW_BLOCKS_MIN <= WINDOW_BLOCKS_MAX);
 

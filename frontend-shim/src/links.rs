@@ -2,8 +2,10 @@
 
 mod collector;
 pub mod counters;
+pub mod dispatch;
 pub mod frame;
 pub mod frontend;
+pub mod hint;
 mod inbox;
 mod node_handle;
 mod node_link;

@@ -1,6 +1,7 @@
 //! Executes a group's decisions, turning them into the signed blocks of its channels.
 
 pub mod application;
+pub(crate) mod decided;
 pub mod embedded;
 pub mod group;
 pub mod hosted;

@@ -12,6 +12,7 @@
 mod block_server;
 pub mod credential_store;
 mod handshake;
+mod hints;
 mod inbound;
 mod intake;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::{Event, GroupId, ReplicaId, View};
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
@@ -40,8 +42,10 @@ use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use self::hints::Hints;
 use self::inbound::Session;
 use self::outbound::{refuse, write_all};
+use crate::execution::decided::DispatchSlot;
 use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
 use crate::execution::signer::BlockSigner;
@@ -81,7 +85,11 @@ pub struct SessionHost {
     pub(crate) validator: BodyValidator,
     /// Where checked requests go.
     pub(crate) inbox: mpsc::Sender<Event>,
+    /// Tells who leads.
+    pub(crate) status: watch::Receiver<ReplicaStatus>,
     pub(crate) table: Arc<SessionTable>,
+    /// Our own frontend, which follows the requests of the others.
+    pub(crate) dispatch: DispatchSlot,
 }
 
 /// Why a session ended.
@@ -170,6 +178,7 @@ where
         caller: Arc::clone(&caller),
         refusal: refusal.clone(),
         held_back: BTreeSet::new(),
+        hints: Hints::new(&host, caller.replica(), frontend),
         work,
         bodies: hello.bodies,
         answers: answers.clone(),

@@ -28,6 +28,18 @@ pub trait Submit: Send + Sync {
         Box::pin(async move { timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut)) })
     }
 
+    /// Like [`Self::submit_until`], for an order from the client connection with this number. A frontend learns which
+    /// connections send their envelopes to the other orderers too.
+    fn submit_from(
+        &self,
+        connection: u64,
+        (channel, order): (&ChannelId, Order),
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let _ = connection;
+        self.submit_until(channel, order, deadline)
+    }
+
     /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks
     /// this: at ordering, the nodes could come to different answers.
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {

@@ -193,7 +193,12 @@ impl BroadcastHandler {
         })
     }
 
-    fn submit(&self, admitted: Admitted, deadline: Instant) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn submit(
+        &self,
+        connection: u64,
+        admitted: Admitted,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
                 let taken = self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone());
@@ -203,7 +208,7 @@ impl BroadcastHandler {
             (Admissible::Update(update), None) => update.order(),
             (Admissible::Ordinary(order), _) => order,
         };
-        let submitted = self.submit.submit_until(admitted.channel.id(), order, deadline);
+        let submitted = self.submit.submit_from(connection, (admitted.channel.id(), order), deadline);
         Box::pin(async move { submitted.await.map_err(Refusal::from) })
     }
 }
@@ -306,7 +311,8 @@ where
             match verdict {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let (began, submitted) = (Instant::now(), self.handler.submit(admitted, deadline));
+                    let (began, submitted) =
+                        (Instant::now(), self.handler.submit(self.authorisation.connection(), admitted, deadline));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());

@@ -1,7 +1,7 @@
 //! A message as it came from a client.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -35,16 +35,32 @@ impl From<Share> for UnderWay {
 
 /// Whether a channel's policy has accepted any message of a connection. Until then the connection is unauthorised.
 /// Clones share it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Authorisation(Arc<AtomicBool>);
+#[derive(Clone, Debug)]
+pub(crate) struct Authorisation {
+    is_accepted: Arc<AtomicBool>,
+    connection: u64,
+}
+
+/// That of a new connection.
+impl Default for Authorisation {
+    fn default() -> Self {
+        static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+        Self { is_accepted: Arc::default(), connection: CONNECTIONS.fetch_add(1, Ordering::Relaxed) }
+    }
+}
 
 impl Authorisation {
+    /// The connection's number in this process.
+    pub(crate) const fn connection(&self) -> u64 {
+        self.connection
+    }
+
     pub(crate) fn on_accepted(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.is_accepted.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_unauthorised(&self) -> bool {
-        !self.0.load(Ordering::Relaxed)
+        !self.is_accepted.load(Ordering::Relaxed)
     }
 }
 

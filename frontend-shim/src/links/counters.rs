@@ -25,6 +25,15 @@ pub struct FrontendCounters {
     pub envelopes_overloaded: u64,
     /// Envelopes whose clients were told that no acknowledgement came.
     pub envelopes_timed_out: u64,
+    /// Acknowledged envelopes that another frontend's request had ordered.
+    #[serde(default)]
+    pub envelopes_shared: u64,
+    /// Envelopes forwarded to the leader's frontend.
+    #[serde(default)]
+    pub envelopes_forwarded: u64,
+    /// Times that an envelope waited for another frontend's request in vain.
+    #[serde(default)]
+    pub envelopes_overdue: u64,
     /// Requests sent.
     pub requests_sent: u64,
     /// Requests sent again to a node.

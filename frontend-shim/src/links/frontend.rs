@@ -6,6 +6,7 @@
 //! malicious, and trusts no single node.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use block_store::group::OrderingGroup;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use frontend_client::dispatch::Source;
 use frontend_client::in_flight::Origin;
 use frontend_client::message::Bodies;
 use futures::future::BoxFuture;
@@ -31,6 +33,7 @@ use crate::admission::order::{Order, Submit, SubmitError};
 use crate::channels::Channel;
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
 use crate::links::counters::{ChannelCounters, FrontendCounters};
+use crate::links::dispatch::{Dispatch, LeaderOf};
 use crate::links::frame::{Hello, ToNode, VERSION};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
@@ -120,6 +123,9 @@ struct Running {
     directory: Weak<Directory>,
     bodies: Bodies,
     relay: Relay,
+    dispatch: OnceLock<Arc<Dispatch>>,
+    /// Names the sources of envelopes so that no client can take the name of another.
+    sources: RandomState,
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
     linked: Arc<OnceLock<Linked>>,
@@ -182,6 +188,8 @@ impl Frontend {
             directory,
             bodies,
             relay,
+            dispatch: OnceLock::new(),
+            sources: RandomState::new(),
             nodes,
             subscriptions,
             linked,
@@ -243,6 +251,18 @@ impl FrontendHandle {
         drop(self.0.linked.set(Box::new(linked)));
     }
 
+    /// Lets a frontend inside member `me` share requests with those of the other members. The node must report its
+    /// requests and decisions to the result. Only the first call counts.
+    #[must_use]
+    pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
+        let running = &self.0;
+        Arc::clone(running.dispatch.get_or_init(|| {
+            let dispatch = Arc::new(Dispatch::new(me, leader, running.nodes.clone(), running.relay.queue().clone()));
+            running.tasks.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(running.stop.clone())));
+            dispatch
+        }))
+    }
+
     /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
     pub fn set_resting(&self, is_resting: bool) {
         self.0.is_resting.store(is_resting, Ordering::Relaxed);
@@ -269,7 +289,7 @@ impl FrontendHandle {
     /// A snapshot of the frontend's counters.
     #[must_use]
     pub fn counters(&self) -> FrontendCounters {
-        let relay = self.0.relay.counters();
+        let relay = self.0.relay.queue().counters();
         let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let channels = self
             .0
@@ -288,6 +308,9 @@ impl FrontendHandle {
             envelopes_held: load(&relay.held),
             envelopes_overloaded: load(&relay.overloaded),
             envelopes_timed_out: load(&relay.timed_out),
+            envelopes_shared: load(&relay.shared),
+            envelopes_forwarded: load(&relay.forwarded),
+            envelopes_overdue: load(&relay.overdue),
             requests_sent: load(&relay.requests.sent),
             requests_resent: load(&relay.requests.resent),
             nodes: self.0.nodes.iter().map(|node| node.record.snapshot()).collect(),
@@ -339,7 +362,8 @@ impl FrontendHandle {
 /// Takes the envelopes of its channels.
 impl Submit for FrontendHandle {
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.0.relay.submit(channel, order)
+        let deadline = order.deadline();
+        self.submit_until(channel, order, deadline)
     }
 
     fn submit_until(
@@ -348,7 +372,24 @@ impl Submit for FrontendHandle {
         order: Order,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        // Envelopes that were admitted before a configuration are ordered before it.
+        if let (Order::Config { .. }, Some(dispatch)) = (&order, self.0.dispatch.get()) {
+            dispatch.flush();
+        }
         self.0.relay.submit_until(channel, order, deadline)
+    }
+
+    fn submit_from(
+        &self,
+        connection: u64,
+        (channel, order): (&ChannelId, Order),
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let (Order::Envelope { .. }, Some(dispatch)) = (&order, self.0.dispatch.get()) else {
+            return self.submit_until(channel, order, deadline);
+        };
+        let source = Source(self.0.sources.hash_one((connection, channel)));
+        self.0.relay.submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, source))
     }
 
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {

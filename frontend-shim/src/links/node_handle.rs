@@ -28,6 +28,8 @@ pub(crate) struct NodeHandle {
     /// Has this session been asked for heartbeats, and has one come?
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
+    /// Does the node take hints in this session?
+    cooperates: AtomicBool,
 }
 
 /// The frame was not taken: there is no session, or too much waits already.
@@ -47,6 +49,7 @@ impl NodeHandle {
             is_heard: AtomicBool::new(false),
             is_asked: AtomicBool::new(false),
             has_heartbeat: AtomicBool::new(false),
+            cooperates: AtomicBool::new(false),
         }
     }
 
@@ -67,6 +70,14 @@ impl NodeHandle {
     /// Notes that bytes of a session have come.
     pub(crate) fn on_heard(&self) {
         self.is_heard.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_cooperates(&self) {
+        self.cooperates.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn cooperates(&self) -> bool {
+        self.cooperates.load(Ordering::Relaxed)
     }
 
     pub(crate) fn on_heartbeat(&self) {
@@ -109,6 +120,7 @@ impl NodeHandle {
     pub(crate) fn close(&self) {
         self.outbox.store(None);
         self.has_heartbeat.store(false, Ordering::Relaxed);
+        self.cooperates.store(false, Ordering::Relaxed);
         self.record.connected.store(false, Ordering::Relaxed);
     }
 }

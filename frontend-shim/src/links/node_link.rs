@@ -31,6 +31,7 @@ use tokio::time::{interval_at, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::links::frame::{HEARTBEAT, ToFrontend, ToNode, VERSION, Welcome};
+use crate::links::hint::COOPERATES;
 use crate::links::node_handle::NodeHandle;
 use crate::links::relay::LinkEvent;
 use crate::links::subscriptions::Subscriptions;
@@ -192,6 +193,7 @@ impl NodeLink {
     async fn on_frame(&self, frame: Frame) -> Result<(), LinkError> {
         match frame.kind {
             RELEASE_NOTICE => self.subscriptions.on_level(&self.node, Notice::decode(frame.payload)?.level),
+            COOPERATES => self.node.on_cooperates(),
             FIRST_NOTICE.. => {}
             _ => self.on_message(ToFrontend::decode(frame)?).await?,
         }

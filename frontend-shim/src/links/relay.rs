@@ -10,13 +10,15 @@
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use blockcutter::RequestBatchBuilder;
+use bytes::Bytes;
 use fabric_proto::ChannelId;
+use frontend_client::dispatch::{Envelope, EnvelopeDigest};
 use frontend_client::in_flight::{Answered, InFlight, Origin, RequestCounters};
 use frontend_client::limits::{
     ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
@@ -24,13 +26,14 @@ use frontend_client::limits::{
 use frontend_client::message::RequestAnswer;
 use frontend_client::session_pace::SessionPace;
 use futures::future::BoxFuture;
-use mod_smart::{ReplicaId, View};
+use mod_smart::{ReplicaId, View, Voters};
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::session_number::{NO_SESSION_LEFT, session_of_now};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, Submit, SubmitError};
+use crate::links::hint::{Abridged, Hint, reference};
 use crate::links::node_handle::NodeHandle;
 
 /// Where clients put envelopes.
@@ -38,8 +41,14 @@ use crate::links::node_handle::NodeHandle;
 pub(crate) struct Relay {
     view: View,
     nodes: Vec<Arc<NodeHandle>>,
-    waiting: mpsc::UnboundedSender<Waiting>,
+    queue: Queue,
     room: Arc<Semaphore>,
+}
+
+/// The way to the relay's task, for envelopes that have their room.
+#[derive(Clone, Debug)]
+pub(crate) struct Queue {
+    waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
 }
 
@@ -50,6 +59,9 @@ pub(crate) struct RelayCounters {
     pub(crate) held: AtomicU64,
     pub(crate) overloaded: AtomicU64,
     pub(crate) timed_out: AtomicU64,
+    pub(crate) shared: AtomicU64,
+    pub(crate) forwarded: AtomicU64,
+    pub(crate) overdue: AtomicU64,
 }
 
 /// What links tell the relay.
@@ -65,7 +77,7 @@ pub(crate) enum LinkEvent {
 
 /// The relay of a frontend before it runs.
 pub(crate) struct RelayTask {
-    waiting: mpsc::UnboundedReceiver<Waiting>,
+    waiting: mpsc::UnboundedReceiver<Vec<Waiting>>,
     links: mpsc::Receiver<LinkEvent>,
     queue: VecDeque<Waiting>,
     queued_bytes: usize,
@@ -80,18 +92,21 @@ pub(crate) struct RelayTask {
 
 /// An envelope that has not been sent yet.
 #[derive(Debug)]
-struct Waiting {
+pub(crate) struct Waiting {
     channel: ChannelId,
     order: Order,
     since: Instant,
     deadline: Instant,
     waiter: Waiter,
+    /// If it was gathered into a batch already: its digest, and the nodes that have it from its client.
+    gathered: Option<(EnvelopeDigest, Voters)>,
 }
 
 /// A client that waits, and the room its envelope takes.
 #[derive(Debug)]
 pub(crate) struct Waiter {
-    done: oneshot::Sender<()>,
+    /// `None` for a forwarded envelope, whose client waits at another frontend.
+    done: Option<oneshot::Sender<()>>,
     _room: OwnedSemaphorePermit,
 }
 
@@ -106,9 +121,8 @@ pub(crate) fn relay(
     let relay = Relay {
         view: origin.view.clone(),
         nodes: nodes.clone(),
-        waiting: waiting_sender,
+        queue: Queue { waiting: waiting_sender, counters: counters.clone() },
         room: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
-        counters: counters.clone(),
     };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
     let task = RelayTask {
@@ -126,14 +140,60 @@ pub(crate) fn relay(
 }
 
 impl Waiting {
+    /// An envelope that another member has forwarded, with its part of that member's room.
+    pub(crate) fn forwarded(channel: ChannelId, order: Order, room: OwnedSemaphorePermit) -> Self {
+        let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _room: room });
+        Self { channel, order, since: Instant::now(), deadline, waiter, gathered: None }
+    }
+
+    pub(crate) fn gathered(self, digest: EnvelopeDigest, holders: Voters) -> Self {
+        Self { gathered: Some((digest, holders)), ..self }
+    }
+
+    pub(crate) const fn order(&self) -> &Order {
+        &self.order
+    }
+
+    /// Gives its client SUCCESS. Returns whether it has one at this frontend.
+    pub(crate) fn acknowledge(self, counters: &RelayCounters) -> bool {
+        self.waiter.acknowledge(counters)
+    }
+}
+
+impl Waiter {
+    fn acknowledge(self, counters: &RelayCounters) -> bool {
+        let Some(done) = self.done else { return false };
+        counters.held.fetch_add(1, Ordering::Relaxed);
+        // The client may have gone.
+        let _ = done.send(());
+        true
+    }
+}
+
+impl Queue {
+    /// If the relay has ended, the clients learn that it has closed.
+    pub(crate) fn push(&self, envelopes: Vec<Waiting>) {
+        drop(self.waiting.send(envelopes));
+    }
+
+    pub(crate) fn counters(&self) -> &RelayCounters {
+        &self.counters
+    }
+}
+
+impl Envelope for Waiting {
+    fn channel(&self) -> &ChannelId {
+        &self.channel
+    }
+
     fn bytes(&self) -> usize {
         self.order.envelope().len()
     }
 }
 
 impl Relay {
-    pub(crate) fn counters(&self) -> &RelayCounters {
-        &self.counters
+    pub(crate) const fn queue(&self) -> &Queue {
+        &self.queue
     }
 
     /// Bytes of envelopes that are taken and not yet acknowledged.
@@ -147,7 +207,34 @@ impl Relay {
         self.view.is_any_correct(connected.map(|node| node.replica).collect())
     }
 
-    fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<oneshot::Receiver<()>, SubmitError> {
+    /// Gives an envelope its room and passes it to `route`, which must get it to the queue or acknowledge it.
+    pub(crate) fn submit_by(
+        &self,
+        (channel, order): (&ChannelId, Order),
+        deadline: tokio::time::Instant,
+        route: impl FnOnce(Waiting),
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let (waiting, held) = match self.take(channel, order, deadline.into()) {
+            Ok(taken) => taken,
+            Err(error) => return Box::pin(std::future::ready(Err(error))),
+        };
+        route(waiting);
+        let counters = self.queue.counters.clone();
+        Box::pin(async move {
+            let Ok(held) = tokio::time::timeout_at(deadline, held).await else {
+                counters.timed_out.fetch_add(1, Ordering::Relaxed);
+                return Err(SubmitError::TimedOut);
+            };
+            held.map_err(|_| SubmitError::Closed)
+        })
+    }
+
+    fn take(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        deadline: Instant,
+    ) -> Result<(Waiting, oneshot::Receiver<()>), SubmitError> {
         // Too few nodes to hold it: the client does better with another orderer than with waiting for this one.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
@@ -155,14 +242,12 @@ impl Relay {
         // An envelope above the whole bound takes all of it: it can be sent when nothing else is.
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let Ok(room) = self.room.clone().try_acquire_many_owned(bytes as u32) else {
-            self.counters.overloaded.fetch_add(1, Ordering::Relaxed);
+            self.queue.counters.overloaded.fetch_add(1, Ordering::Relaxed);
             return Err(SubmitError::Overloaded);
         };
         let (done, held) = oneshot::channel();
-        let waiter = Waiter { done, _room: room };
-        let waiting = Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter };
-        self.waiting.send(waiting).map_err(|_| SubmitError::Closed)?;
-        Ok(held)
+        let waiter = Waiter { done: Some(done), _room: room };
+        Ok((Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter, gathered: None }, held))
     }
 }
 
@@ -178,18 +263,7 @@ impl Submit for Relay {
         order: Order,
         deadline: tokio::time::Instant,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let held = match self.take(channel, order, deadline.into()) {
-            Ok(held) => held,
-            Err(error) => return Box::pin(std::future::ready(Err(error))),
-        };
-        let counters = self.counters.clone();
-        Box::pin(async move {
-            let Ok(held) = tokio::time::timeout_at(deadline, held).await else {
-                counters.timed_out.fetch_add(1, Ordering::Relaxed);
-                return Err(SubmitError::TimedOut);
-            };
-            held.map_err(|_| SubmitError::Closed)
-        })
+        self.submit_by((channel, order), deadline, |waiting| self.queue.push(vec![waiting]))
     }
 }
 
@@ -206,8 +280,8 @@ impl RelayTask {
                     if count == 0 {
                         return;
                     }
-                    self.queued_bytes += arrived.iter().map(Waiting::bytes).sum::<usize>();
-                    self.queue.extend(arrived.drain(..));
+                    self.queued_bytes += arrived.iter().flatten().map(Waiting::bytes).sum::<usize>();
+                    self.queue.extend(arrived.drain(..).flatten());
                 }
                 _ = self.links.recv_many(&mut events, TAKEN_AT_ONCE), if !self.links.is_closed() => {
                     for event in events.drain(..) {
@@ -254,10 +328,8 @@ impl RelayTask {
     }
 
     fn on_held(&self, waiters: Vec<Waiter>) {
-        self.counters.held.fetch_add(waiters.len() as u64, Ordering::Relaxed);
         for waiter in waiters {
-            // The client may have gone.
-            let _ = waiter.done.send(());
+            waiter.acknowledge(&self.counters);
         }
     }
 
@@ -266,23 +338,31 @@ impl RelayTask {
         self.forget_given_up(now);
         self.batches_until = None;
         while self.table.has_room()
-            && let Some(first) = self.queue.front().map(|first| first.since)
+            && let Some((first, last)) = self.queue.front().zip(self.queue.back())
         {
             let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
-            if !is_full && let Some(until) = self.table.waits_until(first, now) {
+            let waits_until = match last.gathered {
+                Some(_) => self.table.gathered_waits_until(now),
+                None => self.table.waits_until(first.since, now),
+            };
+            if !is_full && let Some(until) = waits_until {
                 self.batches_until = Some(until);
                 return;
             }
             let mut batch = RequestBatchBuilder::new();
-            let mut waiters = Vec::new();
+            let mut envelopes = Vec::new();
             while self.queue.front().is_some_and(|next| fits(&batch, next))
                 && let Some(next) = self.queue.pop_front()
             {
                 self.queued_bytes -= next.bytes();
-                push(&mut batch, &next.channel, next.order);
-                waiters.push(next.waiter);
+                push(&mut batch, &next.channel, next.order.clone());
+                envelopes.push(next);
             }
-            self.table.submit(batch.finish(), waiters, now);
+            let abridged = abridged_bodies(&envelopes);
+            let waiters = envelopes.into_iter().map(|sent| sent.waiter).collect();
+            self.table.submit_abridged(batch.finish(), waiters, now, |replica, request| {
+                Some(Hint::Abridged(Abridged::new(request, abridged.get(&replica)?.clone())).encode())
+            });
         }
     }
 
@@ -292,6 +372,22 @@ impl RelayTask {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
         }
     }
+}
+
+/// For each node that has some of these envelopes, the body with references in their place.
+fn abridged_bodies(envelopes: &[Waiting]) -> BTreeMap<ReplicaId, Bytes> {
+    let holders = envelopes.iter().filter_map(|it| it.gathered).fold(0, |all, (_, holders)| all | holders.bits());
+    let body_for = |node| {
+        let mut batch = RequestBatchBuilder::new();
+        for Waiting { channel, order, gathered, .. } in envelopes {
+            match gathered.filter(|(_, holders)| holders.contains(node)) {
+                Some((digest, _)) => batch.push(channel, order.sequence(), reference(&digest)),
+                None => push(&mut batch, channel, order.clone()),
+            }
+        }
+        (node, batch.finish())
+    };
+    Voters::from_bits(holders).iter().map(body_for).collect()
 }
 
 /// The first envelope always fits: admission keeps it within the bounds of a request's body.
@@ -331,7 +427,6 @@ const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 mod tests {
     use std::time::Duration;
 
-    use bytes::Bytes;
     use frontend_client::limits::SESSIONS_APART;
     use mod_smart::{Answer, GroupId, RequestId, SessionId};
 

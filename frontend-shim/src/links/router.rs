@@ -145,6 +145,18 @@ impl Submit for Router {
         }
     }
 
+    fn submit_from(
+        &self,
+        connection: u64,
+        (channel, order): (&ChannelId, Order),
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        match self.0.route(channel) {
+            Some(Route::Way(way)) => way.submit_from(connection, (channel, order), deadline),
+            _ => self.submit_until(channel, order, deadline),
+        }
+    }
+
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
         Box::pin(async move {

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::channels::catch_up::BlockCatchUp;
+use crate::execution::decided::{self, DispatchSlot};
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::resubmission::Resubmissions;
 use crate::execution::signer::SigningJob;
@@ -37,6 +38,7 @@ pub struct Application {
     clock: Clock,
     in_force: InForce,
     resubmissions: Resubmissions,
+    dispatch: DispatchSlot,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
     /// The last hand-over that was delivered and that the replica was not told of yet.
@@ -92,12 +94,18 @@ impl Application {
             clock,
             in_force,
             resubmissions,
+            dispatch: DispatchSlot::default(),
             counts,
             outputs,
             hand_over: None,
         };
         application.take_up()?;
         Ok(application)
+    }
+
+    /// Reports its decisions to the frontend that will be in this slot.
+    pub(crate) fn reporting_to(self, dispatch: DispatchSlot) -> Self {
+        Self { dispatch, ..self }
     }
 
     /// Continues from another snapshot of this group, which may name blocks that the ledgers lack. These are fetched
@@ -204,10 +212,7 @@ impl Application {
         self.counts.requests += decision.requests.len() as u64;
         self.counts.requests_skipped += decision.skipped as u64;
         let entered = Stage::Cut.enter();
-        for request in &decision.requests {
-            let request = request.value();
-            self.ordering.apply(decision.instance, request.id.client, &request.body, &mut self.outputs);
-        }
+        decided::execute(&mut self.ordering, &decision, &mut self.outputs, &self.dispatch);
         self.ahead.on_delivered(decision.instance);
         drop(entered);
         for output in std::mem::take(&mut self.outputs) {

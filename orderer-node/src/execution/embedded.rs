@@ -1,7 +1,8 @@
 //! The frontend inside a node: with it, one process is a Fabric orderer.
 //!
 //! It is an ordinary frontend with shortcuts. Its session with our own replica runs over memory. It shares the node's
-//! ledger, so it is sent no block bodies. It learns from the replica's mesh when another node is up.
+//! ledger, so it is sent no block bodies. It learns from the replica's mesh when another node is up, and from
+//! the replica which envelopes the other frontends have submitted.
 
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ pub fn start(
     host: Arc<SessionHost>,
     mesh: &MeshHandle,
 ) -> anyhow::Result<EmbeddedFrontend> {
+    let (status, slot) = (host.status.clone(), Arc::clone(&host.dispatch));
     let (ours, theirs) = tokio::io::duplex(IN_PROCESS_BYTES);
     tokio::spawn(async move {
         if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], theirs, Caller::Embedded)).await {
@@ -61,6 +63,8 @@ pub fn start(
         bodies: Bodies::SharedLedger,
         session_window: Limits::default().session_window,
     })?;
+    let leader = move || Some(status.borrow()).filter(|status| status.is_synced).map(|status| status.leader);
+    slot.get_or_init(|| frontend.dispatch_as(me, Box::new(leader)));
     // The mesh ends with its last handle, and until then its tasks hold the frontend.
     let counters = mesh.weak_counters();
     frontend.follow_links(move || linked_among(me, counters()));

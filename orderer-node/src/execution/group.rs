@@ -20,6 +20,7 @@ use replica_host::work_pool::WorkPool;
 use tokio::sync::{mpsc, watch};
 
 use super::application::{Application, ApplicationCounts};
+use super::decided::DispatchSlot;
 use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
 use super::opening_votes::OpeningVotes;
@@ -130,6 +131,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         member_pool: setup.hear,
         faults: faults.clone(),
     };
+    let dispatch = DispatchSlot::default();
     let make = |snapshot: Option<Bytes>| {
         let ordering = match snapshot {
             Some(snapshot) => Ordering::restore(view.clone(), snapshot)?,
@@ -139,6 +141,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         // A steady clock: overload of this node must not delay a cut by timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
+        let application = application.reporting_to(Arc::clone(&dispatch));
         check_ledgers(&application, &view)?;
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
@@ -162,7 +165,9 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         verify,
         validator,
         inbox: replica.inbox.clone(),
+        status: replica.status.clone(),
         table,
+        dispatch,
     });
     let following = Arc::clone(&sessions);
     tokio::spawn(async move { following.follow_configurations().await });

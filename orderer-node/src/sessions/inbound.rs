@@ -8,9 +8,10 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::Bodies;
 use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
+use frontend_shim::links::hint::{COOPERATES, Hint};
 use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::FrontendId;
-use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader};
+use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader, encode_frame};
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
 use replica_host::work_pool::ClientWork;
@@ -19,6 +20,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::handshake::opened;
+use super::hints::Hints;
 use super::intake::{NotTaken, Sender};
 use super::pusher::Pusher;
 use super::rights::Reader;
@@ -34,6 +36,8 @@ pub(super) struct Session {
     pub(super) refusal: watch::Sender<Option<String>>,
     /// Channels that it has asked for too early, or in vain.
     pub(super) held_back: BTreeSet<ChannelId>,
+    /// `None` if this node takes no hints from the caller.
+    pub(super) hints: Option<Hints>,
     /// What its owner may have under way.
     pub(super) work: ClientWork,
     pub(super) bodies: Bodies,
@@ -54,11 +58,12 @@ impl Session {
             // The permit for a large frame is held until the pool has room for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
-            if frame.kind >= FIRST_NOTICE {
-                self.on_notice(frame)?;
-                continue;
-            }
-            match decode(frame)? {
+            let message = match frame.kind {
+                FIRST_NOTICE.. => self.on_notice(frame).await?.map(ToNode::Submit),
+                _ => Some(decode(frame)?),
+            };
+            let Some(message) = message else { continue };
+            match message {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
                 // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know
                 // of the move yet.
@@ -78,7 +83,8 @@ impl Session {
         }
     }
 
-    fn on_notice(&self, frame: Frame) -> Result<(), SessionEnd> {
+    /// Returns the request that the notice stands for, if any.
+    async fn on_notice(&mut self, frame: Frame) -> Result<Option<Bytes>, SessionEnd> {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             let ours = Notice::in_session(self.host.validator.level());
@@ -86,9 +92,16 @@ impl Session {
                 self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
             } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
                 drop(self.answers.try_send(ours.encode()));
+                if self.hints.is_some() {
+                    drop(self.answers.try_send(encode_frame(COOPERATES, &[])));
+                }
             }
+        } else if let Some(hints) = &mut self.hints
+            && let Some(hint) = Hint::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?
+        {
+            return hints.take(hint, &self.work, &self.answers).await;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Checks a request in the pool and hands it to the replica; while there is no room this session is not read.

@@ -27,12 +27,17 @@ impl SessionHost {
     /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
     /// frontends are dropped; they send them again, and to the other nodes too.
     pub(super) async fn take(&self, room: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
-        let has_room = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
-        if !sender.is_ours && !self.channels.list().values().all(has_room) {
+        if !sender.is_ours && !self.has_disk_space() {
             return Ok(());
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
-        let check = move || Stage::Decode.within(|| check(bytes, sender, group, &keyring, &validator));
+        let dispatch = self.dispatch.get().filter(|dispatch| dispatch.is_active()).cloned();
+        let check = move || {
+            let _entered = Stage::Decode.enter();
+            let request = check(bytes, sender, group, &keyring, &validator)?;
+            dispatch.inspect(|dispatch| dispatch.on_request(&request, sender.is_ours));
+            Ok::<_, NotTaken>(request)
+        };
         let checked = room.run(check).await;
         let request = checked.ok_or(NotTaken::Panicked)??;
         drop(self.inbox.send(Event::Request(request)).await);
@@ -57,6 +62,11 @@ impl SessionHost {
         if let Err(reason) = self.take(&room, sender, bytes).await {
             self.on_refused(sender.frontend, &reason);
         }
+    }
+
+    pub(super) fn has_disk_space(&self) -> bool {
+        let has_room = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
+        self.channels.list().values().all(has_room)
     }
 
     pub(super) fn on_refused(&self, frontend: FrontendId, reason: &NotTaken) {

@@ -26,6 +26,7 @@ use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use mod_smart::ReplicaId;
 use replica_host::net::directory::Contact;
 use replica_host::tls::{Spki, TlsError};
 
@@ -57,6 +58,8 @@ pub(crate) struct NoRight {
 #[derive(Debug)]
 pub(crate) struct Reader {
     who: Who,
+    /// Its place in the view, if it connected as a member.
+    replica: Option<ReplicaId>,
     /// A result is valid until the channel's configuration changes.
     cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
 }
@@ -96,7 +99,15 @@ impl Reader {
                 Who::Other { key, certificate, member, was_named }
             }
         };
-        Ok(Self { who, cached: Mutex::default() })
+        let replica = match &who {
+            Who::Ours => Some(host.me),
+            Who::Other { key, .. } => host.replica_of_key(key),
+        };
+        Ok(Self { who, replica, cached: Mutex::default() })
+    }
+
+    pub(super) const fn replica(&self) -> Option<ReplicaId> {
+        self.replica
     }
 
     /// Is it our own process?
@@ -248,9 +259,11 @@ impl SessionHost {
     /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the
     /// group.
     fn member_of_key(&self, key: &Spki) -> Option<&Consenter> {
+        self.group.consenter(self.replica_of_key(key)?)
+    }
+
+    fn replica_of_key(&self, key: &Spki) -> Option<ReplicaId> {
         let is_theirs = |contact: &Contact| contact.client_key == *key || contact.server_key == *key;
-        let mut replicas = self.view.replicas();
-        let member = replicas.find(|replica| self.members.contacts(*replica).iter().any(is_theirs))?;
-        self.group.consenter(member)
+        self.view.replicas().find(|replica| self.members.contacts(*replica).iter().any(is_theirs))
     }
 }

@@ -78,6 +78,21 @@ fn envelopes(families: &mut Families, frontends: &[FrontendCounters]) {
     );
     families.counter("ordering_frontend_acknowledged", "Envelopes acknowledged.", total(|it| it.envelopes_held));
     families.counter(
+        "ordering_frontend_shared",
+        "Acknowledged envelopes that another frontend's request had ordered.",
+        total(|it| it.envelopes_shared),
+    );
+    families.counter(
+        "ordering_frontend_forwarded",
+        "Envelopes forwarded to the leader.",
+        total(|it| it.envelopes_forwarded),
+    );
+    families.counter(
+        "ordering_frontend_overdue",
+        "Times that an envelope waited for another frontend's request in vain.",
+        total(|it| it.envelopes_overdue),
+    );
+    families.counter(
         "ordering_frontend_overloaded",
         "Envelopes refused because too much was waiting.",
         total(|it| it.envelopes_overloaded),

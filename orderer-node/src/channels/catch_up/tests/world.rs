@@ -261,7 +261,9 @@ impl World {
             verify: WorkPool::start("verify", 1, 16).unwrap(),
             validator,
             inbox: idle_replica(),
+            status: tokio::sync::watch::Sender::default().subscribe(),
             table: Arc::new(SessionTable::default()),
+            dispatch: Arc::default(),
         })
     }
 

@@ -1,0 +1,498 @@
+//! Chooses the way of each envelope at a frontend that runs inside a member (docs/internals/dispatch.md).
+//!
+//! A request costs every node a seal, a record and an answer, and a gateway sends each envelope to every orderer. So
+//! the frontends of a group let the leader's make the requests where they can:
+//!
+//! | the envelope | its way |
+//! |---|---|
+//! | was ordered recently | SUCCESS at once |
+//! | is at the leader | it is gathered into a batch that completes a block |
+//! | is under way already, or its client sends to all | it waits |
+//! | comes at light load, in a group that is near | it is forwarded to the leader, and waits |
+//! | any other | it is submitted, as by a standalone frontend |
+//!
+//! All of this is a guess that only time depends on. An envelope that waits gets SUCCESS when our own node has ordered
+//! it. If that takes too long it is submitted, and from then on the protocol sees to it.
+
+mod backoff;
+mod forwarding;
+mod gathering;
+mod recent;
+mod sources;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod waiting;
+
+use std::time::{Duration, Instant};
+
+use fabric_proto::ChannelId;
+use mod_smart::{Digest, ReplicaId, Voters};
+
+use self::forwarding::Forwarding;
+use self::gathering::Gathering;
+use self::recent::Recent;
+use self::sources::Sources;
+use self::traffic::Traffic;
+use self::waiting::{Reason, Waiting, WaitingEnvelopes};
+use crate::limits::{
+    ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DECISIONS_PER_PATIENCE, PATIENCE_FOR_SIZE_MAX, PATIENCE_MAX,
+    PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES,
+};
+
+/// SHA-256 of the bytes of an envelope.
+pub type EnvelopeDigest = [u8; 32];
+
+/// Stands for one connection of a client and one channel. Numbers should be spread like hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Source(pub u64);
+
+/// An admitted envelope, with whoever waits for it.
+pub trait Envelope {
+    /// The channel that orders it.
+    fn channel(&self) -> &ChannelId;
+    /// Its length.
+    fn bytes(&self) -> usize;
+}
+
+/// Where envelopes leave the dispatcher. Each that went in leaves once: submitted or acknowledged.
+pub trait Outlet<E> {
+    /// Puts an envelope into a request of this frontend.
+    fn submit(&mut self, envelope: E);
+
+    /// The same for a batch that should wait no longer. Each envelope has its digest and the members that hold it.
+    fn submit_batch(&mut self, batch: Vec<(E, EnvelopeDigest, Voters)>);
+
+    /// Our own node has ordered this envelope.
+    fn acknowledge(&mut self, envelope: E);
+
+    /// Sends a copy to the leader's frontend. It may be lost.
+    fn forward(&mut self, leader: ReplicaId, envelope: &E);
+
+    /// Tells a member's frontend that its forward was needless. It may be lost.
+    fn report_copy(&mut self, member: ReplicaId, digest: EnvelopeDigest);
+
+    /// Tells the leader's frontend that these envelopes wait here. It may be lost.
+    fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>);
+}
+
+/// Who leads the group, as far as a frontend can make use of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leader {
+    /// The node that this frontend runs in.
+    Own,
+    /// A node that there is a session with.
+    Other {
+        /// Its place in the view.
+        replica: ReplicaId,
+        /// Does it take forwarded envelopes and announcements?
+        cooperates: bool,
+    },
+    /// The leader is being replaced, or out of reach.
+    Unknown,
+}
+
+/// A number of envelopes and their size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    /// How many there are.
+    pub envelopes: usize,
+    /// Their total length.
+    pub bytes: usize,
+}
+
+/// The block that a channel's next envelope will enter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenBlock {
+    /// What it holds.
+    pub content: Amount,
+    /// What completes it.
+    pub capacity: Amount,
+    /// The channel's batch timeout.
+    pub timeout: Duration,
+}
+
+/// The state of one frontend. It has no clock or task; the caller passes the time.
+#[derive(Debug)]
+pub struct Dispatcher<E> {
+    me: ReplicaId,
+    members: usize,
+    leader: Leader,
+    recent: Recent<Seen>,
+    /// The members that have announced an envelope. Kept apart, so that announcements displace nothing else.
+    holders: Recent<Voters>,
+    sources: Sources,
+    traffic: Traffic,
+    waiting: WaitingEnvelopes<E>,
+    gathering: Gathering<E>,
+    forwarding: Forwarding,
+    /// Envelopes that wait and were not announced, and their bytes.
+    unannounced: (Vec<EnvelopeDigest>, usize),
+}
+
+/// How far a recent envelope has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Seen {
+    /// A client gave it to this frontend, and no other frontend has it from here.
+    FromClient(Source),
+    /// A client gave it to this frontend, which forwarded it.
+    Forwarded(Source),
+    /// A member forwarded it to this frontend.
+    FromMember(ReplicaId),
+    /// Another frontend has put it into a request.
+    Requested,
+    Ordered,
+}
+
+impl<E: Envelope> Dispatcher<E> {
+    /// The dispatcher at member `me` of so many.
+    #[must_use]
+    pub fn new(me: ReplicaId, members: usize) -> Self {
+        Self {
+            me,
+            members,
+            leader: Leader::Unknown,
+            recent: Recent::new(RECENT_ENVELOPES),
+            holders: Recent::new(RECENT_ENVELOPES / 8),
+            sources: Sources::default(),
+            traffic: Traffic::default(),
+            waiting: WaitingEnvelopes::new(),
+            gathering: Gathering::new(),
+            forwarding: Forwarding::new(members),
+            unannounced: (Vec::new(), 0),
+        }
+    }
+
+    /// Notes who leads. What waited for another leader is submitted.
+    pub fn follow(&mut self, leader: Leader, now: Instant, outlet: &mut impl Outlet<E>) {
+        if std::mem::replace(&mut self.leader, leader) != leader {
+            self.flush(now, outlet);
+            self.forwarding.backoff = backoff::Backoff::default();
+        }
+    }
+
+    /// Submits every envelope that is here, so that nothing which is submitted later overtakes one.
+    pub fn flush(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
+        self.submit_gathered(now, outlet);
+        self.forwarding.deferred.clear();
+        while let Some((digest, _)) = self.waiting.oldest() {
+            self.stop_waiting(Some(digest), now, outlet);
+        }
+    }
+
+    /// Takes an envelope that a client has sent to this frontend.
+    pub fn on_client(
+        &mut self,
+        envelope: E,
+        (digest, source): (EnvelopeDigest, Source),
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        let sends_to_all = self.sources.on_envelope(source).sends_to_all();
+        let seen = self.recent.get(&digest);
+        match seen {
+            Some(Seen::Ordered | Seen::Requested) => self.sources.on_copy(source, now),
+            Some(Seen::FromMember(member)) => outlet.report_copy(member, digest),
+            _ => {}
+        }
+        match (seen, self.leader) {
+            (Some(Seen::Ordered), _) => outlet.acknowledge(envelope),
+            (_, Leader::Unknown) => self.submit(envelope, (digest, source), now, outlet),
+            // The leader relies on no other frontend's request: a faulty one could have any envelope wait.
+            (None | Some(Seen::Requested), Leader::Own) => {
+                self.recent.insert(digest, Seen::FromClient(source));
+                if self.holders.get(&digest).is_some() {
+                    self.sources.on_copy(source, now);
+                }
+                if sends_to_all && envelope.bytes() >= ANNOUNCED_BYTES_MIN && !self.is_held_by_all(&digest) {
+                    self.gathering.awaited.push((digest, source));
+                }
+                self.gather(envelope, digest, now, outlet);
+            }
+            (Some(_), _) => self.wait(envelope, (digest, source), Reason::UnderWay, now),
+            (None, Leader::Other { replica, cooperates }) if sends_to_all => {
+                let bytes = envelope.bytes();
+                self.recent.insert(digest, Seen::FromClient(source));
+                self.wait(envelope, (digest, source), Reason::Expected, now);
+                if cooperates {
+                    self.announce(replica, (digest, bytes), outlet);
+                }
+            }
+            (None, Leader::Other { cooperates, .. }) => {
+                if cooperates && self.forwarding.pays_for(envelope.bytes(), &self.traffic, now) {
+                    self.recent.insert(digest, Seen::Forwarded(source));
+                    self.wait(envelope, (digest, source), Reason::Forwarded, now);
+                    self.forwarding.deferred.push(digest);
+                    self.forward_ready(now, outlet);
+                } else {
+                    self.submit(envelope, (digest, source), now, outlet);
+                }
+            }
+        }
+    }
+
+    /// Takes an envelope that a member has forwarded, and that our node has validated. A needless copy is dropped.
+    pub fn on_forwarded(
+        &mut self,
+        envelope: E,
+        (digest, member): (EnvelopeDigest, ReplicaId),
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        match self.recent.get(&digest) {
+            None | Some(Seen::Requested) if self.leader == Leader::Own => {
+                self.recent.insert(digest, Seen::FromMember(member));
+                self.gather(envelope, digest, now, outlet);
+            }
+            None => {}
+            Some(_) => outlet.report_copy(member, digest),
+        }
+    }
+
+    /// The leader had an envelope that this frontend forwarded.
+    pub fn on_copy_reported(&mut self, (digest, member): (EnvelopeDigest, ReplicaId), now: Instant) {
+        if self.is_led_by(member)
+            && let Some(waiting) = self.waiting.get(&digest).filter(|it| it.reason == Reason::Forwarded)
+        {
+            self.sources.on_copy(waiting.source, now);
+        }
+    }
+
+    /// These envelopes wait at a member, which therefore needs only their digests.
+    pub fn on_announced(
+        &mut self,
+        (digests, member): (&[EnvelopeDigest], ReplicaId),
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        if self.leader != Leader::Own {
+            return;
+        }
+        for digest in digests {
+            let mut holders = self.holders.get(digest).unwrap_or_default();
+            if holders.is_empty()
+                && let Some(Seen::FromClient(source)) = self.recent.get(digest)
+            {
+                self.sources.on_copy(source, now);
+            }
+            holders.insert(member);
+            self.holders.insert(*digest, holders);
+        }
+        let mut awaited = std::mem::take(&mut self.gathering.awaited);
+        awaited.retain(|(digest, _)| !self.is_held_by_all(digest));
+        self.gathering.awaited = awaited;
+        self.submit_gathered_if_due(None, now, outlet);
+    }
+
+    /// A valid request has reached our node with so much for this channel. `digests` are those of its envelopes, or
+    /// none if it is this frontend's own.
+    pub fn on_request(
+        &mut self,
+        (request, channel, amount): (Digest, &ChannelId, Amount),
+        digests: &[EnvelopeDigest],
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        let mut is_ordered = !digests.is_empty();
+        for digest in digests {
+            let seen = self.recent.get(digest);
+            is_ordered &= seen == Some(Seen::Ordered);
+            if let Some(Seen::FromClient(source)) = seen {
+                self.sources.on_copy(source, now);
+            }
+            // What the leader has taken stays marked so, or the next copy would be gathered again.
+            if seen.is_none() || (seen != Some(Seen::Ordered) && self.leader != Leader::Own) {
+                self.recent.insert(*digest, Seen::Requested);
+            }
+        }
+        if !is_ordered {
+            self.traffic.on_request(request, channel, amount, now);
+            self.submit_gathered_if_due(Some(channel), now, outlet);
+        }
+    }
+
+    /// Our node has executed a decision of these requests. `ordered` are the envelopes that are in a block or an open
+    /// cut because of it, or were before. `changed` are the channels that it touched; a closed one has no open block.
+    pub fn on_decision(
+        &mut self,
+        (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
+        changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        requests.into_iter().for_each(|request| self.traffic.on_delivered(request, now));
+        changed.into_iter().for_each(|(channel, open)| self.traffic.set_open_block(&channel, open));
+        for digest in ordered {
+            self.recent.insert(*digest, Seen::Ordered);
+            self.forwarding.on_ordered(digest);
+            if let Some(waiting) = self.waiting.remove(digest) {
+                waiting.into_envelopes().for_each(|envelope| outlet.acknowledge(envelope));
+            }
+        }
+        if self.waiting.oldest().is_none() {
+            self.unannounced = (Vec::new(), 0);
+        }
+        self.forward_ready(now, outlet);
+        self.submit_gathered_if_due(None, now, outlet);
+    }
+
+    /// An envelope that waits here, if this member may refer to it: only the leader is sent announcements.
+    #[must_use]
+    pub fn find(&self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
+        self.waiting.get(digest).filter(|_| self.is_led_by(member)).map(|waiting| &waiting.envelope)
+    }
+
+    /// When [`Self::on_wake`] has something to do.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        let overdue = self.waiting.oldest().map(|(_, oldest)| self.overdue_at(oldest));
+        overdue.into_iter().chain(self.gathering.deadline()).min()
+    }
+
+    /// Submits what has waited long enough. Returns how many envelopes were overdue.
+    pub fn on_wake(&mut self, now: Instant, outlet: &mut impl Outlet<E>) -> u64 {
+        self.submit_gathered_if_due(None, now, outlet);
+        let mut overdue = 0;
+        while let Some((digest, oldest)) = self.waiting.oldest().filter(|(_, oldest)| now >= self.overdue_at(oldest)) {
+            let (source, reason) = (oldest.source, oldest.reason);
+            // If a request holds it, the guess was right and the group is slow.
+            let is_missed = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
+            if is_missed {
+                self.sources.on_missed(source, now);
+            } else if reason == Reason::Forwarded {
+                self.forwarding.backoff.on_failed(now);
+            }
+            if is_missed || reason == Reason::Forwarded {
+                let last = self.sources.get_mut(source).and_then(|history| history.last_waiting.take());
+                self.stop_waiting(Some(digest), now, outlet);
+                self.stop_waiting(last, now, outlet);
+            } else {
+                self.stop_waiting(Some(digest), now, outlet);
+            }
+            overdue += 1;
+        }
+        overdue
+    }
+
+    /// Followers give up in turn, so that the request of the first spares the others theirs.
+    fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
+        let patience = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
+        let turn = match self.leader {
+            Leader::Other { replica, .. } => (self.me.index() + self.members - replica.index() - 1) % self.members,
+            Leader::Own | Leader::Unknown => 0,
+        };
+        let mib = u32::try_from(waiting.envelope.bytes() >> 20).unwrap_or(u32::MAX);
+        let for_size = PATIENCE_PER_MIB.saturating_mul(mib).min(PATIENCE_FOR_SIZE_MAX);
+        waiting.since + patience + patience * (turn as u32).min(TURNS) / TURNS + for_size
+    }
+
+    fn wait(&mut self, envelope: E, (digest, source): (EnvelopeDigest, Source), reason: Reason, now: Instant) {
+        let history = self.sources.get_mut(source).filter(|_| self.waiting.get(&digest).is_none());
+        let previous = history.and_then(|history| history.last_waiting.replace(digest));
+        self.waiting.insert(digest, Waiting::new(envelope, (source, previous), reason, now));
+    }
+
+    /// Submits an envelope that waits, after those that its source sent before it.
+    fn stop_waiting(&mut self, last: Option<EnvelopeDigest>, now: Instant, outlet: &mut impl Outlet<E>) {
+        for (digest, waiting) in self.waiting.remove_up_to(last) {
+            self.forwarding.on_submitted(digest, now);
+            waiting.into_envelopes().for_each(|envelope| outlet.submit(envelope));
+        }
+    }
+
+    /// Earlier envelopes of the source go first, so that those of one stream keep their order.
+    fn submit(
+        &mut self,
+        envelope: E,
+        (digest, source): (EnvelopeDigest, Source),
+        now: Instant,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        let last = self.sources.get_mut(source).and_then(|history| history.last_waiting.take());
+        self.stop_waiting(last, now, outlet);
+        self.recent.insert(digest, Seen::FromClient(source));
+        self.forwarding.on_submitted(digest, now);
+        outlet.submit(envelope);
+    }
+
+    fn forward_ready(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
+        let Leader::Other { replica, .. } = self.leader else { return };
+        for digest in self.forwarding.take_ready(now) {
+            if let Some(waiting) = self.waiting.get(&digest) {
+                outlet.forward(replica, &waiting.envelope);
+            }
+        }
+    }
+
+    /// An announcement costs more than a few small envelopes do.
+    fn announce(&mut self, leader: ReplicaId, (digest, bytes): (EnvelopeDigest, usize), outlet: &mut impl Outlet<E>) {
+        self.unannounced.0.push(digest);
+        self.unannounced.1 += bytes;
+        if self.unannounced.1 >= ANNOUNCED_BYTES_MIN || self.unannounced.0.len() >= ANNOUNCED_ENVELOPES_MAX {
+            let (mut digests, _) = std::mem::take(&mut self.unannounced);
+            digests.retain(|digest| matches!(self.recent.get(digest), Some(Seen::FromClient(_))));
+            outlet.announce(leader, digests);
+        }
+    }
+
+    fn is_led_by(&self, member: ReplicaId) -> bool {
+        matches!(self.leader, Leader::Other { replica, .. } if replica == member)
+    }
+
+    fn is_held_by_all(&self, digest: &EnvelopeDigest) -> bool {
+        self.holders.get(digest).unwrap_or_default().len() + 1 >= self.members
+    }
+
+    fn gather(&mut self, envelope: E, digest: EnvelopeDigest, now: Instant, outlet: &mut impl Outlet<E>) {
+        let channel = envelope.channel().clone();
+        self.gathering.add(envelope, digest, &self.traffic, now);
+        self.submit_gathered_if_due(Some(&channel), now, outlet);
+    }
+
+    fn submit_gathered_if_due(&mut self, changed: Option<&ChannelId>, now: Instant, outlet: &mut impl Outlet<E>) {
+        if self.gathering.is_due(changed, &self.traffic, now) {
+            self.submit_gathered(now, outlet);
+        }
+    }
+
+    fn submit_gathered(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
+        for (digest, source) in &self.gathering.awaited {
+            if self.holders.get(digest).is_none() {
+                self.sources.on_missed(*source, now);
+            }
+        }
+        let mut batch = Vec::new();
+        for (envelope, digest) in self.gathering.take(now) {
+            if self.recent.get(&digest) == Some(Seen::Ordered) {
+                outlet.acknowledge(envelope);
+            } else {
+                batch.push((envelope, digest, self.holders.get(&digest).unwrap_or_default()));
+            }
+        }
+        if let Some((_, last, _)) = batch.last() {
+            self.forwarding.on_submitted(*last, now);
+            outlet.submit_batch(batch);
+        }
+    }
+}
+
+impl Amount {
+    /// One envelope of this length.
+    #[must_use]
+    pub const fn one(bytes: usize) -> Self {
+        Self { envelopes: 1, bytes }
+    }
+
+    const fn add(&mut self, other: Self) {
+        self.envelopes += other.envelopes;
+        self.bytes += other.bytes;
+    }
+
+    const fn subtract(&mut self, other: Self) {
+        self.envelopes = self.envelopes.saturating_sub(other.envelopes);
+        self.bytes = self.bytes.saturating_sub(other.bytes);
+    }
+}
+
+/// The follower with the last turn waits twice as long as the one with the first.
+const TURNS: u32 = 4;

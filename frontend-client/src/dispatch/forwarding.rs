@@ -1,0 +1,70 @@
+//! Decides whether a follower's frontend forwards its envelopes to the leader's.
+//!
+//! That saves a request and often a decision for each envelope. But it adds a hop, and the leader then sends the
+//! envelope to every member. So it is done only where members are near each other and the load is light.
+
+use std::time::{Duration, Instant};
+
+use super::EnvelopeDigest;
+use super::backoff::Backoff;
+use super::traffic::Traffic;
+use crate::limits::{
+    ENVELOPE_OVERHEAD_BYTES, FORWARD_DECISION_MAX, FORWARD_LEADER_BYTES_PER_S, FORWARDED_ENVELOPE_BYTES_MAX,
+    PATIENCE_MIN,
+};
+
+#[derive(Debug)]
+pub(super) struct Forwarding {
+    /// Bytes that this frontend may forward in a period.
+    allowance: usize,
+    period_began: Option<Instant>,
+    /// The bytes of the period before and of this one, forwarded or not.
+    bytes: [usize; 2],
+    pub(super) backoff: Backoff,
+    /// The last envelope that this frontend submitted itself. Forwarded ones could overtake it until it is ordered.
+    submitted: Option<(EnvelopeDigest, Instant)>,
+    /// The envelopes that wait for that, in their order.
+    pub(super) deferred: Vec<EnvelopeDigest>,
+}
+
+impl Forwarding {
+    pub(super) fn new(members: usize) -> Self {
+        // Each of the others may forward as much, and the leader sends it to each of them.
+        let others = members.saturating_sub(1).max(1);
+        let allowance = FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others);
+        let backoff = Backoff::default();
+        Self { allowance, period_began: None, bytes: [0; 2], backoff, submitted: None, deferred: Vec::new() }
+    }
+
+    /// Counts an envelope, and says whether to forward it.
+    pub(super) fn pays_for(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
+        let age = self.period_began.map_or(Duration::MAX, |began| now.saturating_duration_since(began));
+        if age >= PERIOD {
+            self.bytes = [if age < 2 * PERIOD { self.bytes[1] } else { 0 }, 0];
+            self.period_began = Some(now);
+        }
+        self.bytes[1] = self.bytes[1].saturating_add(bytes + ENVELOPE_OVERHEAD_BYTES);
+        bytes <= FORWARDED_ENVELOPE_BYTES_MAX
+            && self.bytes.iter().all(|bytes| *bytes <= self.allowance)
+            && self.backoff.is_over(now)
+            && traffic.is_busy(now)
+            && traffic.decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
+    }
+
+    pub(super) const fn on_submitted(&mut self, digest: EnvelopeDigest, now: Instant) {
+        self.submitted = Some((digest, now));
+    }
+
+    pub(super) fn on_ordered(&mut self, digest: &EnvelopeDigest) {
+        self.submitted.take_if(|(submitted, _)| submitted == digest);
+    }
+
+    /// The envelopes that may be forwarded now. The wait is bounded, because the submitted one may have been skipped.
+    pub(super) fn take_ready(&mut self, now: Instant) -> Vec<EnvelopeDigest> {
+        self.submitted.take_if(|(_, at)| now >= *at + PATIENCE_MIN);
+        if self.submitted.is_some() { Vec::new() } else { std::mem::take(&mut self.deferred) }
+    }
+}
+
+const PERIODS_PER_S: u32 = 10;
+const PERIOD: Duration = Duration::from_millis(1000 / PERIODS_PER_S as u64);

@@ -1,0 +1,75 @@
+//! The batch that the leader's frontend gathers.
+//!
+//! An envelope that completes no block gains nothing from an early decision but an early SUCCESS. So a batch leaves
+//! when it completes a block, when no more envelopes come, or after a short time. That makes about one decision for
+//! each block, on processors that are idle when it begins.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use fabric_proto::ChannelId;
+
+use super::traffic::Traffic;
+use super::{Amount, Envelope, EnvelopeDigest, Source};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, GATHER_MAX, GATHER_QUIET};
+
+#[derive(Debug)]
+pub(super) struct Gathering<E> {
+    envelopes: Vec<(E, EnvelopeDigest)>,
+    channels: BTreeMap<ChannelId, Amount>,
+    total: Amount,
+    /// The latest time for the batch, and when its last envelope came.
+    times: Option<(Instant, Instant)>,
+    /// Large envelopes that the other members are about to announce.
+    pub(super) awaited: Vec<(EnvelopeDigest, Source)>,
+    /// Until when the last batch counts as a sign of several clients.
+    shared_until: Option<Instant>,
+}
+
+impl<E: Envelope> Gathering<E> {
+    pub(super) const fn new() -> Self {
+        Self {
+            envelopes: Vec::new(),
+            channels: BTreeMap::new(),
+            total: Amount { envelopes: 0, bytes: 0 },
+            times: None,
+            awaited: Vec::new(),
+            shared_until: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, envelope: E, digest: EnvelopeDigest, traffic: &Traffic, now: Instant) {
+        let (amount, latest) = (Amount::one(envelope.bytes()), now + traffic.gather_max(envelope.channel()));
+        self.times = Some((self.times.map_or(latest, |(before, _)| before.min(latest)), now));
+        self.channels.entry(envelope.channel().clone()).or_default().add(amount);
+        self.total.add(amount);
+        self.envelopes.push((envelope, digest));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let (latest, last_came) = self.times?;
+        Some(if self.awaited.is_empty() { latest.min(last_came + GATHER_QUIET) } else { latest })
+    }
+
+    /// Should the batch leave now? Only `changed` is examined for a complete block, or else every channel.
+    pub(super) fn is_due(&self, changed: Option<&ChannelId>, traffic: &Traffic, now: Instant) -> bool {
+        let Some(deadline) = self.deadline() else { return false };
+        if now >= deadline || self.total.envelopes >= BATCH_ENVELOPES_MAX {
+            return true;
+        }
+        let completes = |(channel, amount): (&ChannelId, &Amount)| traffic.completes_block(channel, *amount);
+        let completes_block = match changed {
+            Some(channel) => self.channels.get_key_value(channel).is_some_and(completes),
+            None => self.channels.iter().any(completes),
+        };
+        // A lone client sends nothing more until it has its answer.
+        let is_alone =
+            self.total.envelopes == 1 && traffic.is_idle(now) && self.shared_until.is_none_or(|until| now >= until);
+        self.awaited.is_empty() && (completes_block || is_alone || self.total.bytes >= BATCH_BYTES_MAX)
+    }
+
+    pub(super) fn take(&mut self, now: Instant) -> Vec<(E, EnvelopeDigest)> {
+        let shared_until = (self.total.envelopes > 1).then(|| now + GATHER_MAX);
+        std::mem::replace(self, Self { shared_until, ..Self::new() }).envelopes
+    }
+}

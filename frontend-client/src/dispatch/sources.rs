@@ -1,0 +1,73 @@
+//! Learns which clients send their envelopes to the other orderers too.
+//!
+//! A gateway does so for every envelope of a `BFT` channel, and never on an `etcdraft` channel. Nothing in a call says
+//! which it is, but the copies show it.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use super::backoff::Backoff;
+use super::{EnvelopeDigest, Source};
+use crate::limits::SOURCES_MAX;
+
+#[derive(Debug, Default)]
+pub(super) struct Sources(BTreeMap<Source, History>);
+
+/// What is known of one source.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// Its recent envelopes, and how many of them another orderer had too.
+    envelopes: u16,
+    copies: u16,
+    sends_to_all: bool,
+    backoff: Backoff,
+    /// Its last envelope that had to wait.
+    pub(super) last_waiting: Option<EnvelopeDigest>,
+}
+
+impl Sources {
+    /// Counts an envelope. A new source may take the place of another one, which is then learnt again.
+    pub(super) fn on_envelope(&mut self, source: Source) -> &mut History {
+        if self.0.len() >= SOURCES_MAX && !self.0.contains_key(&source) {
+            let next = self.0.range(source..).chain(&self.0).next().map(|(other, _)| *other);
+            next.map(|other| self.0.remove(&other));
+        }
+        let history = self.0.entry(source).or_default();
+        if history.envelopes >= ENVELOPES_COUNTED {
+            (history.envelopes, history.copies) = (history.envelopes / 2, history.copies / 2);
+        }
+        history.envelopes += 1;
+        history
+    }
+
+    pub(super) fn get_mut(&mut self, source: Source) -> Option<&mut History> {
+        self.0.get_mut(&source)
+    }
+
+    /// Another orderer had an envelope of this source too.
+    pub(super) fn on_copy(&mut self, source: Source, now: Instant) {
+        let Some(history) = self.0.get_mut(&source) else { return };
+        history.copies = (history.copies + 1).min(history.envelopes);
+        history.sends_to_all |=
+            history.copies >= COPIES_MIN && 2 * history.copies >= history.envelopes && history.backoff.is_over(now);
+    }
+
+    /// A copy was expected and did not come.
+    pub(super) fn on_missed(&mut self, source: Source, now: Instant) {
+        let Some(history) = self.0.get_mut(&source) else { return };
+        (history.envelopes, history.copies, history.sends_to_all) = (0, 0, false);
+        history.backoff.on_failed(now);
+    }
+}
+
+impl History {
+    pub(super) const fn sends_to_all(&self) -> bool {
+        self.sends_to_all
+    }
+}
+
+/// Fewer copies may be retries.
+const COPIES_MIN: u16 = 3;
+
+/// At this count both counts are halved, so that recent envelopes weigh more.
+const ENVELOPES_COUNTED: u16 = 256;

@@ -1,0 +1,104 @@
+//! What a frontend sees of its group's load: the requests under way, and how full the open blocks are.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use fabric_proto::ChannelId;
+use mod_smart::Digest;
+
+use super::{Amount, OpenBlock};
+use crate::batching_delay::Latencies;
+use crate::limits::{GATHER_MAX, PATIENCE_MAX, UNDER_WAY_MAX};
+
+#[derive(Debug, Default)]
+pub(super) struct Traffic {
+    /// The requests that have reached our node and are not delivered, oldest first. One entry for each channel.
+    under_way: VecDeque<UnderWay>,
+    channels: BTreeMap<ChannelId, Channel>,
+    /// From a request's arrival to its delivery. The leader timeout bounds what a leader can add to it.
+    pub(super) decisions: Latencies,
+    /// When two envelopes were last under way at the same time.
+    overlapped_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct UnderWay {
+    request: Digest,
+    since: Instant,
+    channel: ChannelId,
+    amount: Amount,
+}
+
+#[derive(Debug, Default)]
+struct Channel {
+    open: Option<OpenBlock>,
+    under_way: Amount,
+}
+
+impl Traffic {
+    pub(super) fn on_request(&mut self, request: Digest, channel: &ChannelId, amount: Amount, now: Instant) {
+        // A request may never be delivered, or have been delivered before it came this way.
+        while self.under_way.len() >= UNDER_WAY_MAX
+            || self.under_way.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
+        {
+            self.remove(0);
+        }
+        if amount.envelopes > 1 || !self.is_idle(now) {
+            self.overlapped_at = Some(now);
+        }
+        self.channels.entry(channel.clone()).or_default().under_way.add(amount);
+        self.under_way.push_back(UnderWay { request, since: now, channel: channel.clone(), amount });
+    }
+
+    pub(super) fn on_delivered(&mut self, request: Digest, now: Instant) {
+        let Some(at) = self.under_way.iter().position(|it| it.request == request) else { return };
+        self.decisions.add(now.saturating_duration_since(self.under_way[at].since), now);
+        while self.under_way.get(at).is_some_and(|it| it.request == request) {
+            self.remove(at);
+        }
+    }
+
+    pub(super) fn set_open_block(&mut self, channel: &ChannelId, open: Option<OpenBlock>) {
+        match open {
+            Some(open) => self.channels.entry(channel.clone()).or_default().open = Some(open),
+            None => drop(self.channels.remove(channel)),
+        }
+    }
+
+    /// Is no recent request under way?
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        self.under_way.back().is_none_or(|newest| now >= newest.since + GATHER_MAX)
+    }
+
+    /// Do envelopes come so closely that several could share a decision?
+    pub(super) fn is_busy(&self, now: Instant) -> bool {
+        self.overlapped_at.is_some_and(|at| now < at + BUSY_FOR)
+    }
+
+    /// Would these envelopes complete a block, after those that are under way? Yes if that is not known.
+    pub(super) fn completes_block(&self, channel: &ChannelId, more: Amount) -> bool {
+        let Some(Channel { open: Some(open), under_way }) = self.channels.get(channel) else { return true };
+        let before = (open.content.envelopes + under_way.envelopes) % open.capacity.envelopes.max(1);
+        let bytes_before = if before == open.content.envelopes + under_way.envelopes {
+            open.content.bytes + under_way.bytes
+        } else {
+            0
+        };
+        before + more.envelopes >= open.capacity.envelopes || bytes_before + more.bytes > open.capacity.bytes
+    }
+
+    /// How long an envelope may wait for others. A channel's batch timer starts only when the envelope is ordered.
+    pub(super) fn gather_max(&self, channel: &ChannelId) -> Duration {
+        let open = self.channels.get(channel).and_then(|channel| channel.open);
+        open.map_or(Duration::ZERO, |open| (open.timeout / 4).min(GATHER_MAX))
+    }
+
+    fn remove(&mut self, at: usize) {
+        let Some(UnderWay { channel, amount, .. }) = self.under_way.remove(at) else { return };
+        if let Some(channel) = self.channels.get_mut(&channel) {
+            channel.under_way.subtract(amount);
+        }
+    }
+}
+
+const BUSY_FOR: Duration = Duration::from_millis(100);

@@ -1,0 +1,233 @@
+//! Runs the [`Dispatcher`] of a frontend inside a member, between its clients, its relay and its node.
+//!
+//! Callers take a lock and do the work themselves, so an envelope passes no further task. One task keeps the time.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use blockcutter::command::{self, Command};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
+use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, FORWARDED_BYTES_MAX};
+use mod_smart::{Digest, ReplicaId, Request, Sealed, Voters};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::{Notify, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use crate::admission::order::Order;
+use crate::links::hint::Hint;
+use crate::links::node_handle::NodeHandle;
+use crate::links::relay::{Queue, Waiting};
+
+/// Tells who leads the group at our node; `None` while the leader is being replaced.
+pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
+
+/// What a node tells its own frontend about the envelopes of its group.
+pub struct Dispatch {
+    me: ReplicaId,
+    leader: LeaderOf,
+    nodes: Vec<Arc<NodeHandle>>,
+    /// The room for each member's forwarded envelopes.
+    forwarded: Vec<Arc<Semaphore>>,
+    queue: Queue,
+    /// `None` once the frontend has stopped.
+    state: Mutex<Option<State>>,
+    /// Tells the timer of an earlier deadline.
+    earlier: Notify,
+    started: Instant,
+    /// Until which second after the start the frontend follows the group's requests.
+    active_until: AtomicU64,
+}
+
+struct State {
+    dispatcher: Dispatcher<Waiting>,
+    /// When the timer will wake.
+    armed: Option<Instant>,
+}
+
+impl std::fmt::Debug for Dispatch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Dispatch({})", self.me)
+    }
+}
+
+impl Dispatch {
+    pub(crate) fn new(me: ReplicaId, leader: LeaderOf, nodes: Vec<Arc<NodeHandle>>, queue: Queue) -> Self {
+        let state = Mutex::new(Some(State { dispatcher: Dispatcher::new(me, nodes.len()), armed: None }));
+        let forwarded = nodes.iter().map(|_| Arc::new(Semaphore::new(FORWARDED_BYTES_MAX))).collect();
+        let (earlier, started, active_until) = (Notify::new(), Instant::now(), AtomicU64::new(0));
+        Self { me, leader, nodes, forwarded, queue, state, earlier, started, active_until }
+    }
+
+    /// Whether envelopes have come to this frontend lately. If not, the node need not report requests and decisions.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        self.started.elapsed().as_secs() < self.active_until.load(Ordering::Relaxed)
+    }
+
+    /// A valid request has reached our node. Hashes its envelopes, unless it is this frontend's own.
+    pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
+        let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
+        for command in command::decode(request.value().body.clone()).unwrap_or_default() {
+            let Command::Envelopes { channel, envelopes, .. } = command else { continue };
+            let (amount, digests) = channels.entry(channel).or_default();
+            amount.envelopes += envelopes.len();
+            amount.bytes += envelopes.iter().map(Bytes::len).sum::<usize>();
+            digests.extend(envelopes.iter().filter(|_| !is_own).map(digest_of));
+        }
+        self.with(|dispatcher, now, outlet| {
+            for (channel, (amount, digests)) in &channels {
+                dispatcher.on_request((request.digest(), channel, *amount), digests, now, outlet);
+            }
+        });
+    }
+
+    /// See [`Dispatcher::on_decision`].
+    pub fn on_decision(
+        &self,
+        (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
+        changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
+    ) {
+        self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
+    }
+
+    /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.
+    pub fn on_forwarded(&self, member: ReplicaId, channel: ChannelId, sequence: u64, envelope: Bytes) {
+        let bytes = u32::try_from(envelope.len() + ENVELOPE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        let room = self.forwarded.get(member.index()).map(|room| Arc::clone(room).try_acquire_many_owned(bytes));
+        let Some(Ok(room)) = room else { return };
+        let digest = digest_of(&envelope);
+        let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, room);
+        self.stay_active();
+        self.with(|dispatcher, now, outlet| dispatcher.on_forwarded(waiting, (digest, member), now, outlet));
+    }
+
+    /// See [`Dispatcher::on_copy_reported`].
+    pub fn on_copy_reported(&self, member: ReplicaId, digest: EnvelopeDigest) {
+        self.with(|dispatcher, now, _| dispatcher.on_copy_reported((digest, member), now));
+    }
+
+    /// See [`Dispatcher::on_announced`].
+    pub fn on_announced(&self, member: ReplicaId, digests: &[EnvelopeDigest]) {
+        self.with(|dispatcher, now, outlet| dispatcher.on_announced((digests, member), now, outlet));
+    }
+
+    /// The bytes of an envelope that waits here, and that this member may refer to.
+    #[must_use]
+    pub fn find(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.as_ref()?.dispatcher.find((digest, member)).map(|waiting| waiting.order().envelope().clone())
+    }
+
+    pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {
+        let digest = digest_of(waiting.order().envelope());
+        self.stay_active();
+        self.with(|dispatcher, now, outlet| dispatcher.on_client(waiting, (digest, source), now, outlet));
+    }
+
+    /// See [`Dispatcher::flush`].
+    pub(crate) fn flush(&self) {
+        self.with(|dispatcher, now, outlet| dispatcher.flush(now, outlet));
+    }
+
+    /// Keeps the time until `stop`. Waiting clients then learn that the frontend has closed.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        stop.run_until_cancelled(async {
+            loop {
+                self.with(|dispatcher, now, outlet| {
+                    let overdue = dispatcher.on_wake(now, outlet);
+                    self.queue.counters().overdue.fetch_add(overdue, Ordering::Relaxed);
+                });
+                match self.arm() {
+                    Some(deadline) => drop(tokio::time::timeout_at(deadline.into(), self.earlier.notified()).await),
+                    None => self.earlier.notified().await,
+                }
+            }
+        })
+        .await;
+        drop(self.state.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
+    fn arm(&self) -> Option<Instant> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = state.as_mut()?;
+        state.armed = state.dispatcher.deadline();
+        state.armed
+    }
+
+    fn with(&self, work: impl FnOnce(&mut Dispatcher<Waiting>, Instant, &mut Exits<'_>)) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(State { dispatcher, armed }) = state.as_mut() else { return };
+        let (now, mut outlet) = (Instant::now(), Exits(self));
+        dispatcher.follow(self.leader(), now, &mut outlet);
+        work(dispatcher, now, &mut outlet);
+        if let Some(deadline) = dispatcher.deadline().filter(|due| armed.is_none_or(|armed| *due < armed)) {
+            *armed = Some(deadline);
+            self.earlier.notify_one();
+        }
+    }
+
+    fn leader(&self) -> Leader {
+        match (self.leader)().and_then(|leader| self.nodes.get(leader.index())) {
+            Some(node) if node.replica == self.me => Leader::Own,
+            Some(node) if node.is_connected() => Leader::Other { replica: node.replica, cooperates: node.cooperates() },
+            _ => Leader::Unknown,
+        }
+    }
+
+    fn stay_active(&self) {
+        self.active_until.store((self.started.elapsed() + ACTIVE_FOR).as_secs(), Ordering::Relaxed);
+    }
+
+    /// A full outbox loses the hint, which costs only time.
+    fn send(&self, to: ReplicaId, hint: &Hint) {
+        if let Some(node) = self.nodes.get(to.index()).filter(|node| node.cooperates()) {
+            let _ = node.send(hint.encode());
+        }
+    }
+}
+
+/// The relay and the links, as the dispatcher sees them.
+struct Exits<'a>(&'a Dispatch);
+
+impl Outlet<Waiting> for Exits<'_> {
+    fn submit(&mut self, envelope: Waiting) {
+        self.0.queue.push(vec![envelope]);
+    }
+
+    fn submit_batch(&mut self, batch: Vec<(Waiting, EnvelopeDigest, Voters)>) {
+        self.0
+            .queue
+            .push(batch.into_iter().map(|(waiting, digest, holders)| waiting.gathered(digest, holders)).collect());
+    }
+
+    fn acknowledge(&mut self, envelope: Waiting) {
+        let counters = self.0.queue.counters();
+        counters.shared.fetch_add(u64::from(envelope.acknowledge(counters)), Ordering::Relaxed);
+    }
+
+    fn forward(&mut self, leader: ReplicaId, waiting: &Waiting) {
+        let (channel, order) = (frontend_client::dispatch::Envelope::channel(waiting).clone(), waiting.order());
+        let (sequence, envelopes) = (order.sequence(), vec![order.envelope().clone()]);
+        self.0.queue.counters().forwarded.fetch_add(1, Ordering::Relaxed);
+        self.0.send(leader, &Hint::Forward(command::encode(&[Command::Envelopes { channel, sequence, envelopes }])));
+    }
+
+    fn report_copy(&mut self, member: ReplicaId, digest: EnvelopeDigest) {
+        self.0.send(member, &Hint::Copy(digest));
+    }
+
+    fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>) {
+        self.0.send(leader, &Hint::Announce(digests));
+    }
+}
+
+fn digest_of(envelope: &Bytes) -> EnvelopeDigest {
+    Sha256::digest(envelope).into()
+}
+
+/// Longer than any envelope waits, and than the pauses of a client that sends now and then.
+const ACTIVE_FOR: Duration = Duration::from_secs(60);

@@ -1,0 +1,225 @@
+//! The notices by which the frontends of a group's members spare each other work (docs/internals/dispatch.md).
+//!
+//! A frontend sends them in its session with another member, and only after that node has sent [`COOPERATES`]. Any of
+//! them may be lost or ignored.
+
+use blockcutter::command::{self, Command, CommandError};
+use blockcutter::limits::BODY_BYTES_MAX;
+use bytes::Bytes;
+use frontend_client::dispatch::EnvelopeDigest;
+use frontend_client::limits::{ANNOUNCED_ENVELOPES_MAX, BATCH_BYTES_MAX};
+use frontend_client::message::RequestAnswer;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{Answer, Digest, Request, Sealed, Sequence, SessionId};
+use replica_host::net::framing::{Frame, encode_frame};
+
+/// The kind of the empty notice by which a node says that it takes hints in this session.
+pub const COOPERATES: u8 = 140;
+
+/// From a member's frontend to another member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hint {
+    /// To the leader: the body of a request, whose envelopes it should put into one of its own.
+    Forward(Bytes),
+    /// From the leader: it had this forwarded envelope already.
+    Copy(EnvelopeDigest),
+    /// To the leader: these envelopes wait at the sender.
+    Announce(Vec<EnvelopeDigest>),
+    /// From the leader: a request without the envelopes that the receiver has announced.
+    Abridged(Abridged),
+}
+
+/// A sealed request in whose body some envelopes are replaced by a [`reference`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Abridged {
+    session: SessionId,
+    sequence: Sequence,
+    digest: Digest,
+    /// The bytes of the sealed request before its body.
+    head: Bytes,
+    body: Bytes,
+}
+
+/// Why an abridged request cannot be completed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Incomplete {
+    /// The receiver no longer has one of the envelopes.
+    #[error("an envelope is missing")]
+    Missing,
+    /// No correct frontend makes a request of this size.
+    #[error("an abridged request of {0} bytes")]
+    TooLong(usize),
+    /// The body is not a list of commands.
+    #[error(transparent)]
+    Malformed(#[from] CommandError),
+}
+
+impl Hint {
+    /// Encodes the hint as a frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::Forward(body) => encode_frame(FORWARD, &[body]),
+            Self::Copy(digest) => encode_frame(COPY, &[digest]),
+            Self::Announce(digests) => {
+                encode_frame(ANNOUNCE, &[&(digests.len() as u32).to_be_bytes(), digests.as_flattened()])
+            }
+            Self::Abridged(Abridged { session, sequence, digest, head, body }) => {
+                let mut writer = Writer::default();
+                writer.u64(session.0);
+                writer.u64(sequence.0);
+                writer.raw(&digest.0);
+                writer.bytes(head);
+                writer.count(body.len());
+                encode_frame(ABRIDGED, &[&writer.finish(), body])
+            }
+        }
+    }
+
+    /// Decodes a notice; `None` if it is of another kind. Bytes behind the known fields are ignored.
+    ///
+    /// # Errors
+    /// The notice is too short, or announces too many envelopes.
+    pub fn decode(frame: Frame) -> Result<Option<Self>, CodecError> {
+        let mut reader = Reader::new(frame.payload);
+        Ok(Some(match frame.kind {
+            FORWARD => Self::Forward(reader.rest()),
+            COPY => Self::Copy(reader.array()?),
+            ANNOUNCE => Self::Announce(reader.list(ANNOUNCED_ENVELOPES_MAX, DIGEST_BYTES, Reader::array)?),
+            ABRIDGED => Self::Abridged(Abridged {
+                session: SessionId(reader.u64()?),
+                sequence: Sequence(reader.u64()?),
+                digest: Digest(reader.array()?),
+                head: replica_host::net::framing::small_bytes(&mut reader, HEAD_BYTES_MAX)?,
+                body: reader.bytes()?,
+            }),
+            _ => return Ok(None),
+        }))
+    }
+}
+
+impl Abridged {
+    /// `body` is that of the request, with references in it.
+    #[must_use]
+    pub fn new(request: &Sealed<Request>, body: Bytes) -> Self {
+        let Request { id, body: whole } = request.value();
+        let head = request.bytes().slice(..request.bytes().len() - whole.len());
+        Self { session: id.session, sequence: id.sequence, digest: request.digest(), head, body }
+    }
+
+    /// The bytes of the sealed request, which must then be verified like any other.
+    ///
+    /// # Errors
+    /// See [`Incomplete`].
+    pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
+        let mut commands = command::decode(self.body.clone())?;
+        let (mut references, mut bytes) = (0, self.body.len());
+        for command in &mut commands {
+            let Command::Envelopes { envelopes, .. } = command else { continue };
+            for envelope in envelopes {
+                if let Some(digest) = envelope.strip_prefix(&[REFERENCE]).and_then(|rest| rest.try_into().ok()) {
+                    *envelope = find(digest).ok_or(Incomplete::Missing)?;
+                    (references, bytes) = (references + 1, bytes + envelope.len());
+                }
+            }
+        }
+        // Only a request of one envelope is larger than a batch. So a short frame cannot cost more than its envelope did.
+        if bytes > if references > 1 { 2 * BATCH_BYTES_MAX } else { BODY_BYTES_MAX } {
+            return Err(Incomplete::TooLong(bytes));
+        }
+        Ok([&self.head[..], &command::encode(&commands)].concat().into())
+    }
+
+    /// The answer that has the frontend send the whole request.
+    #[must_use]
+    pub const fn refusal(&self) -> RequestAnswer {
+        RequestAnswer {
+            session: self.session,
+            sequence: self.sequence,
+            digest: self.digest,
+            answer: Answer::Overloaded,
+        }
+    }
+}
+
+/// What stands for an envelope in an abridged request.
+#[must_use]
+pub fn reference(digest: &EnvelopeDigest) -> Bytes {
+    [&[REFERENCE], &digest[..]].concat().into()
+}
+
+/// No envelope begins so: Protocol Buffers have no field 0.
+const REFERENCE: u8 = 0;
+
+const FORWARD: u8 = 141;
+const COPY: u8 = 142;
+const ANNOUNCE: u8 = 143;
+const ABRIDGED: u8 = 144;
+const DIGEST_BYTES: usize = size_of::<EnvelopeDigest>();
+const HEAD_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::ChannelId;
+    use mod_smart::{Client, GroupId, RequestId};
+    use proptest::prelude::*;
+    use replica_host::keys::frontend::FrontendKey;
+
+    use super::*;
+
+    fn body(envelopes: Vec<Bytes>) -> Bytes {
+        command::encode(&[Command::Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 3, envelopes }])
+    }
+
+    fn sealed(envelopes: Vec<Bytes>) -> Sealed<Request> {
+        let key = FrontendKey::generate().unwrap();
+        let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(5), sequence: Sequence(9) };
+        Request { id, body: body(envelopes) }.seal(GroupId([1; 32]), &key)
+    }
+
+    fn frame(encoded: &Bytes) -> Frame {
+        Frame { kind: encoded[4], payload: encoded.slice(5..) }
+    }
+
+    #[test]
+    fn every_hint_is_read_as_it_was_written() {
+        let abridged = Abridged::new(&sealed(vec![Bytes::from_static(b"\x0aone")]), body(vec![reference(&[7; 32])]));
+        let announcement = Hint::Announce(vec![[1; 32], [2; 32]]);
+        for hint in [Hint::Forward(body(Vec::new())), Hint::Copy([3; 32]), announcement, Hint::Abridged(abridged)] {
+            assert_eq!(Hint::decode(frame(&hint.encode())), Ok(Some(hint)));
+        }
+        assert_eq!(Hint::decode(Frame { kind: 200, payload: Bytes::new() }), Ok(None));
+        assert!(Hint::decode(frame(&Hint::Announce(vec![[0; 32]; ANNOUNCED_ENVELOPES_MAX + 1]).encode())).is_err());
+    }
+
+    #[test]
+    fn an_abridged_request_is_completed_to_its_sealed_bytes_or_refused() {
+        let (known, other) = (Bytes::from_static(b"\x0aknown"), Bytes::from_static(b"\x0aother"));
+        let request = sealed(vec![other.clone(), known.clone()]);
+        let abridged = Abridged::new(&request, body(vec![other, reference(&[7; 32])]));
+        assert_eq!(
+            abridged.complete(|digest| (*digest == [7; 32]).then(|| known.clone())),
+            Ok(request.bytes().clone())
+        );
+        assert_eq!(abridged.complete(|_| None), Err(Incomplete::Missing));
+        assert_eq!((abridged.refusal().digest, abridged.refusal().sequence), (request.digest(), Sequence(9)));
+    }
+
+    #[test]
+    fn many_references_to_a_large_envelope_cost_no_memory() {
+        let large = Bytes::from(vec![1; 3 << 20]);
+        let of = |count| Abridged::new(&sealed(Vec::new()), body(vec![reference(&[7; 32]); count]));
+        assert!(of(1).complete(|_| Some(large.clone())).is_ok());
+        assert!(matches!(of(30).complete(|_| Some(large.clone())), Err(Incomplete::TooLong(_))));
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_a_hint_or_an_error(kind in FORWARD..=ABRIDGED, payload in any::<Vec<u8>>()) {
+            if let Ok(Some(Hint::Abridged(abridged))) = Hint::decode(Frame { kind, payload: payload.into() }) {
+                let _ = abridged.complete(|_| None);
+            }
+        }
+    }
+}

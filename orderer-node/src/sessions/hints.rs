@@ -1,0 +1,97 @@
+//! Passes the hints of another member's frontend on to our own (docs/internals/dispatch.md).
+
+use std::sync::Arc;
+
+use blockcutter::command::{self, Command};
+use bytes::Bytes;
+use frontend_shim::links::dispatch::Dispatch;
+use frontend_shim::links::frame::ToFrontend;
+use frontend_shim::links::hint::{Hint, Incomplete};
+use mod_smart::{Client, FrontendId, ReplicaId};
+use replica_host::stages::Stage;
+use replica_host::work_pool::ClientWork;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::{SessionEnd, SessionHost};
+
+/// The hints of one session.
+pub(super) struct Hints {
+    host: Arc<SessionHost>,
+    dispatch: Arc<Dispatch>,
+    member: ReplicaId,
+    frontend: FrontendId,
+    /// The task of the last forward. Forwards are validated in parallel, and passed on in their order.
+    last_forward: Option<JoinHandle<()>>,
+}
+
+impl Hints {
+    /// `None` unless this node has a frontend, and the caller is another member.
+    pub(super) fn new(host: &Arc<SessionHost>, member: Option<ReplicaId>, frontend: FrontendId) -> Option<Self> {
+        let (dispatch, member) = (Arc::clone(host.dispatch.get()?), member.filter(|member| *member != host.me)?);
+        Some(Self { host: Arc::clone(host), dispatch, member, frontend, last_forward: None })
+    }
+
+    /// Handles a hint. Returns the request that it stands for, if any.
+    pub(super) async fn take(
+        &mut self,
+        hint: Hint,
+        work: &ClientWork,
+        answers: &mpsc::Sender<Bytes>,
+    ) -> Result<Option<Bytes>, SessionEnd> {
+        match hint {
+            Hint::Forward(body) => self.forward(body, work).await,
+            Hint::Copy(digest) => self.dispatch.on_copy_reported(self.member, digest),
+            Hint::Announce(digests) => self.dispatch.on_announced(self.member, &digests),
+            Hint::Abridged(abridged) => match abridged.complete(|digest| self.dispatch.find(self.member, digest)) {
+                Ok(request) => return Ok(Some(request)),
+                Err(Incomplete::Missing) => drop(answers.try_send(ToFrontend::Answer(abridged.refusal()).encode())),
+                Err(error) => return Err(SessionEnd::Garbage(error.to_string())),
+            },
+        }
+        Ok(None)
+    }
+
+    /// The envelopes are validated like those of a request: one invalid envelope would have the others refuse all that
+    /// our frontend sends with it.
+    async fn forward(&mut self, body: Bytes, work: &ClientWork) {
+        if !self.host.has_disk_space() {
+            return;
+        }
+        let Some(room) = work.room(body.len()).await else { return };
+        let (host, dispatch, member, frontend) =
+            (Arc::clone(&self.host), Arc::clone(&self.dispatch), self.member, self.frontend);
+        let previous = self.last_forward.take();
+        self.last_forward = Some(tokio::spawn(Stage::Intake.follow(async move {
+            let valid = room.run(move || host.valid_envelopes(&body, frontend)).await;
+            if let Some(previous) = previous {
+                drop(previous.await);
+            }
+            for command in valid.unwrap_or_default() {
+                let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
+                for envelope in envelopes {
+                    // A copy, because the bound on forwarded envelopes counts only their own bytes.
+                    dispatch.on_forwarded(member, channel.clone(), sequence, Bytes::copy_from_slice(&envelope));
+                }
+            }
+        })));
+    }
+}
+
+impl SessionHost {
+    /// The commands of a forwarded body whose envelopes the configuration in force permits.
+    fn valid_envelopes(&self, body: &Bytes, frontend: FrontendId) -> Vec<Command> {
+        if let Err(objection) = self.validator.validate_body(body, Client::Frontend(frontend)) {
+            tracing::debug!(%frontend, %objection, "forwarded envelopes not taken");
+            return Vec::new();
+        }
+        // Read after the validation, which passes over envelopes that name an earlier configuration.
+        let in_force = Arc::clone(&self.validator.configurations().borrow());
+        let mut commands = command::decode(body.clone()).unwrap_or_default();
+        commands.retain(|command| {
+            matches!(command, Command::Envelopes { channel, sequence, .. }
+                if in_force.get(channel).is_some_and(|config| config.sequence() == *sequence))
+        });
+        commands
+    }
+}
