@@ -18,8 +18,9 @@ pub(super) struct Forwarding {
     /// Bytes that this frontend may forward in a period.
     allowance: usize,
     period_began: Option<Instant>,
-    /// The bytes of the period before and of this one, forwarded or not.
-    bytes: [usize; 2],
+    /// The bytes of this period, forwarded or not.
+    bytes: usize,
+    heavy_until: Option<Instant>,
     pub(super) backoff: Backoff,
     /// The last envelope that this frontend submitted itself. Forwarded ones could overtake it until it is ordered.
     submitted: Option<(EnvelopeDigest, Instant)>,
@@ -33,19 +34,29 @@ impl Forwarding {
         let others = members.saturating_sub(1).max(1);
         let allowance = FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others);
         let backoff = Backoff::default();
-        Self { allowance, period_began: None, bytes: [0; 2], backoff, submitted: None, deferred: Vec::new() }
+        Self {
+            allowance,
+            period_began: None,
+            bytes: 0,
+            heavy_until: None,
+            backoff,
+            submitted: None,
+            deferred: Vec::new(),
+        }
     }
 
     /// Counts an envelope, and says whether to forward it.
     pub(super) fn pays_for(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
-        let age = self.period_began.map_or(Duration::MAX, |began| now.saturating_duration_since(began));
-        if age >= PERIOD {
-            self.bytes = [if age < 2 * PERIOD { self.bytes[1] } else { 0 }, 0];
-            self.period_began = Some(now);
+        if self.period_began.is_none_or(|began| now >= began + PERIOD) {
+            (self.period_began, self.bytes) = (Some(now), 0);
         }
-        self.bytes[1] = self.bytes[1].saturating_add(bytes + ENVELOPE_OVERHEAD_BYTES);
+        self.bytes = self.bytes.saturating_add(bytes + ENVELOPE_OVERHEAD_BYTES);
+        // Each change to submitting repeats the envelopes that wait, so it must be rare.
+        if self.bytes > self.allowance {
+            self.heavy_until = Some(now + HEAVY_FOR);
+        }
         bytes <= FORWARDED_ENVELOPE_BYTES_MAX
-            && self.bytes.iter().all(|bytes| *bytes <= self.allowance)
+            && self.heavy_until.is_none_or(|until| now >= until)
             && self.backoff.is_over(now)
             && traffic.is_busy(now)
             && traffic.decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
@@ -66,5 +77,6 @@ impl Forwarding {
     }
 }
 
+const HEAVY_FOR: Duration = Duration::from_secs(1);
 const PERIODS_PER_S: u32 = 10;
 const PERIOD: Duration = Duration::from_millis(1000 / PERIODS_PER_S as u64);

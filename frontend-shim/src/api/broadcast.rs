@@ -14,6 +14,7 @@
 //! that were submitted before an earlier one's failure became known may still be ordered. So the fate of an unanswered
 //! envelope is unknown, as after a broken connection.
 
+mod in_order;
 mod validator;
 
 use std::collections::VecDeque;
@@ -27,13 +28,14 @@ use fabric_proto::orderer::BroadcastResponse;
 use frontend_client::limits::submit_timeout;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::stream::{FuturesOrdered, Stream, StreamExt};
+use futures::stream::{Stream, StreamExt};
 use prost::Message;
 use replica_host::log::printable::bounded;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::in_order::InOrder;
 use self::validator::{Validation, Validator};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
@@ -120,18 +122,18 @@ impl BroadcastHandler {
     where
         R: Stream<Item = Result<Bytes, E>> + Unpin,
     {
-        self.answer_received(envelopes, Authorisation::default())
+        Arc::new(self.clone()).answer_received(envelopes, Authorisation::default())
     }
 
     /// Like `answer`, for messages from a connection.
-    pub(crate) fn answer_received<R, E>(&self, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
+    pub(crate) fn answer_received<R, E>(self: Arc<Self>, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
-            handler: self.clone(),
+            handler: self,
             authorisation,
             envelopes: Some(envelopes),
             entering: None,
-            validated: FuturesOrdered::new(),
-            waiting: FuturesOrdered::new(),
+            validated: InOrder::Empty,
+            waiting: InOrder::Empty,
             broken: VecDeque::new(),
         }
     }
@@ -237,16 +239,16 @@ type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
-    handler: BroadcastHandler,
+    handler: Arc<BroadcastHandler>,
     authorisation: Authorisation,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
     entering: Option<Entering>,
     /// The envelopes in validation, in order of arrival.
-    validated: FuturesOrdered<BoxFuture<'static, Validated>>,
+    validated: InOrder<Validated>,
     /// The submitted envelopes, then any refusal that ends the stream.
-    waiting: FuturesOrdered<BoxFuture<'static, Outcome>>,
+    waiting: InOrder<Outcome>,
     /// The error of the client's side, passed on after the last answer.
     broken: VecDeque<E>,
 }
@@ -307,7 +309,7 @@ where
 
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next_unpin(cx) {
+        while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next(cx) {
             match verdict {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
@@ -332,7 +334,12 @@ where
     fn stop_reading(&mut self) {
         self.envelopes = None;
         self.entering = None;
-        self.validated = FuturesOrdered::new();
+        self.validated = InOrder::Empty;
+    }
+
+    /// Has an envelope been read that is not answered yet?
+    pub(crate) fn owes_answer(&self) -> bool {
+        self.entering.is_some() || !self.validated.is_empty() || !self.waiting.is_empty()
     }
 
     fn is_over(&self) -> bool {
@@ -344,7 +351,7 @@ where
             Ok(()) => (Status::Success, String::new()),
             Err(refusal) => {
                 self.stop_reading();
-                self.waiting = FuturesOrdered::new();
+                self.waiting = InOrder::Empty;
                 self.broken.clear();
                 // It may quote the envelope, and stays in memory for as long as the client does not take it.
                 (refusal.status, bounded(&refusal.info).into_owned())
@@ -371,7 +378,7 @@ where
         let this = &mut *self;
         this.read(cx);
         this.submit_validated(cx);
-        match this.waiting.poll_next_unpin(cx) {
+        match this.waiting.poll_next(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
             // Nothing waits: either there may be more, or the client is done.
             Poll::Ready(None) if !this.is_over() => Poll::Pending,

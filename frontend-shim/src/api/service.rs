@@ -18,7 +18,9 @@ mod messages;
 mod transport;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use fabric_proto::common::Status;
@@ -55,7 +57,7 @@ use crate::limits::{
 #[derive(Clone)]
 pub struct Service {
     channels: Channels,
-    broadcast: BroadcastHandler,
+    broadcast: Arc<BroadcastHandler>,
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
@@ -111,7 +113,7 @@ impl Service {
         Self {
             deliver: DeliverHandler::new(channels.clone(), Arc::clone(&counters), broadcast.pool().clone()),
             channels,
-            broadcast,
+            broadcast: Arc::new(broadcast),
             counters,
             connections: Connections::new(limits),
             messages: Arc::default(),
@@ -124,14 +126,14 @@ impl Service {
     /// channels.
     #[must_use]
     pub fn signing_with(mut self, signer: Signer) -> Self {
-        self.broadcast = self.broadcast.signing_with(signer);
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).signing_with(signer));
         self
     }
 
     /// Validates clients by these rules, Fabric's `General.Authentication`.
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
-        self.broadcast = self.broadcast.authenticating(authentication);
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).authenticating(authentication));
         self.deliver = self.deliver.authenticating(authentication);
         self
     }
@@ -154,7 +156,7 @@ impl Service {
     /// Reads the time from this clock instead of the system's.
     #[must_use]
     pub fn with_clock(mut self, clock: Clock) -> Self {
-        self.broadcast = self.broadcast.with_clock(clock.clone());
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).with_clock(clock.clone()));
         self.deliver = self.deliver.with_clock(clock);
         self
     }
@@ -172,9 +174,9 @@ impl Service {
     }
 
     async fn answer(
-        self,
+        self: Arc<Self>,
         request: hyper::Request<Incoming>,
-        client: ClientConnection,
+        client: Arc<ClientConnection>,
         connection: Arc<Connection>,
     ) -> Result<Response, Infallible> {
         if !is_grpc(&request) {
@@ -192,26 +194,35 @@ impl Service {
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
         let useful = match method {
-            Method::Broadcast => Useful::Envelope(self.channels),
+            Method::Broadcast => Useful::Envelope(self.channels.clone()),
             Method::Deliver => Useful::UpTo(DELIVER_REQUEST_BYTES_MAX),
             Method::HealthCheck | Method::HealthList | Method::HealthWatch => Useful::UpTo(HEALTH_REQUEST_BYTES_MAX),
         };
         let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
-        let messages = Messages::new(request.into_body(), bounds, connection.sender.clone(), self.messages);
+        let messages =
+            Messages::new(request.into_body(), bounds, connection.sender.clone(), Arc::clone(&self.messages));
         let messages = messages.inspect_ok(move |_| received.on_received());
         let count_sent = move |_: &Bytes| sent.on_sent();
         let authorisation = connection.sender.authorisation.clone();
         Ok(match method {
             Method::Broadcast => {
-                let messages = match self.throttle.zip(client.throttled_as) {
+                let messages = match self.throttle.clone().zip(client.throttled_as) {
                     Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
                     None => messages.right_stream(),
                 };
-                let answers = self.broadcast.answer_received(messages, authorisation).inspect_ok(count_sent);
+                let mut answers = Box::new(Arc::clone(&self.broadcast).answer_received(messages, authorisation));
+                // The headers leave with the first answer, as from Fabric, unless the client has sent nothing yet.
+                let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
+                    Poll::Pending if !answers.owes_answer() => Poll::Ready(None),
+                    first => first,
+                });
+                let first = Stage::Admission.follow(first).await;
+                let answers = futures::stream::iter(first).chain(answers).inspect_ok(count_sent);
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call)
             }
             Method::Deliver => {
+                let client = ClientConnection::clone(&client);
                 let blocks =
                     self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
                 stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)), stream, call)
@@ -227,18 +238,19 @@ impl Service {
 }
 
 /// Frames small messages, and joins those that are there at the same time into one piece for the connection.
-fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>>) -> impl Stream<Item = Result<Bytes, E>> {
-    messages.ready_chunks(COALESCED_MAX).flat_map(|chunk| {
+fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>> + Unpin) -> impl Stream<Item = Result<Bytes, E>> {
+    let (mut messages, mut error) = (messages.fuse(), None);
+    futures::stream::poll_fn(move |cx| {
         let mut joined = BytesMut::new();
-        let mut error = None;
-        for message in chunk {
-            match message {
-                Ok(message) => put_frame(&mut joined, &message),
-                Err(last) => error = Some(Err(last)),
+        while error.is_none() && joined.len() < COALESCED_BYTES_MAX {
+            match messages.poll_next_unpin(cx) {
+                Poll::Ready(Some(Ok(message))) => put_frame(&mut joined, &message),
+                Poll::Ready(Some(Err(last))) => error = Some(last),
+                Poll::Pending if joined.is_empty() => return Poll::Pending,
+                Poll::Ready(None) | Poll::Pending => break,
             }
         }
-        let joined = (!joined.is_empty()).then(|| Ok(joined.freeze()));
-        futures::stream::iter(joined.into_iter().chain(error))
+        Poll::Ready(if joined.is_empty() { error.take().map(Err) } else { Some(Ok(joined.freeze())) })
     })
 }
 
@@ -284,5 +296,5 @@ pub const DELIVER_PATH: &str = Method::Deliver.path();
 /// Path of the health check.
 pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
 const GRPC: &str = "application/grpc";
-/// The most answers that are joined into one piece.
-const COALESCED_MAX: usize = 256;
+/// A piece of this size takes no further answer.
+const COALESCED_BYTES_MAX: usize = 2048;

@@ -8,6 +8,7 @@
 //! for a slow disk, and the other members go on without this one.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use aws_lc_rs::rand;
@@ -25,7 +26,6 @@ use prost::Message as _;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{PoolError, WorkPool};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use crate::execution::joined::JoinedChannel;
 pub use crate::execution::signature_style::SignatureStyle;
@@ -107,7 +107,15 @@ impl BlockSigner {
     }
 
     /// Signs in the pool, and waits for a token that fails.
-    async fn finish_in(self, pool: WorkPool, mut job: SigningJob) -> Result<Signed, Fault> {
+    async fn finish_in(self, pool: WorkPool, mut job: SigningJob, is_alone: bool) -> Result<Signed, Fault> {
+        // The way to another thread and back costs more than the signature of a small block.
+        let is_small = job.block.data.iter().map(Bytes::len).sum::<usize>() <= SIGNED_AT_ONCE_BYTES_MAX;
+        if is_alone && is_small && !self.is_in_token() {
+            match Stage::SignBlock.within(|| self.finish(job))? {
+                Attempt::Signed(signed) => return Ok(signed),
+                Attempt::Again(returned) => job = returned,
+            }
+        }
         loop {
             let signer = self.clone();
             match pool.run(move || Stage::SignBlock.within(|| signer.finish(job))).await {
@@ -158,9 +166,12 @@ fn assemble(block: CutBlock, signature: MetadataSignature) -> Bytes {
 
 /// Signs and stores until the job queue is closed. A block that cannot be signed or stored is a fault of this node: its
 /// ledger must not have a hole, so the node stops.
-pub async fn run(jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool: WorkPool, faults: Faults) {
-    let mut signed =
-        ReceiverStream::new(jobs).map(|job| signer.clone().finish_in(pool.clone(), job)).buffered(BLOCKS_SIGNING_MAX);
+pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool: WorkPool, faults: Faults) {
+    let signing = futures::stream::poll_fn(|cx| {
+        let job = std::task::ready!(jobs.poll_recv(cx));
+        Poll::Ready(job.map(|job| signer.clone().finish_in(pool.clone(), job, jobs.is_empty())))
+    });
+    let mut signed = signing.buffered(BLOCKS_SIGNING_MAX);
     while let Some(signed) = signed.next().await {
         if let Err(fault) = signed.and_then(|signed| signed.keep().map_err(Fault::Ledger)) {
             return faults.report(fault);
@@ -192,6 +203,8 @@ impl Signed {
         Ok(())
     }
 }
+
+const SIGNED_AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 const NONCE_BYTES: usize = 24;
 

@@ -31,6 +31,7 @@ impl SessionHost {
             return Ok(());
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
+        let is_cheap = sender.is_ours && bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
         let dispatch = self.dispatch.get().filter(|dispatch| dispatch.is_active()).cloned();
         let check = move || {
             let _entered = Stage::Decode.enter();
@@ -38,7 +39,7 @@ impl SessionHost {
             dispatch.inspect(|dispatch| dispatch.on_request(&request, sender.is_ours));
             Ok::<_, NotTaken>(request)
         };
-        let checked = room.run(check).await;
+        let checked = if is_cheap { Some(check()) } else { room.run(check).await };
         let request = checked.ok_or(NotTaken::Panicked)??;
         drop(self.inbox.send(Event::Request(request)).await);
         Ok(())
@@ -122,6 +123,10 @@ impl Keyring for OurFrontend {
         client == Client::Frontend(self.0)
     }
 }
+
+/// Our own frontend's requests up to this length are checked in the session's task, because the way to the pool and
+/// back costs more. Only a configuration takes longer, and only an administrator gets one past our frontend.
+const CHECKED_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 
 // A full batch of envelopes must count as small work.
 const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BATCH_BYTES_MAX);

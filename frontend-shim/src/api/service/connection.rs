@@ -1,9 +1,10 @@
 //! Serves client connections with HTTP/2 (docs/fabric-contract.md#transport).
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use hyper::rt::Executor;
@@ -95,17 +96,40 @@ impl Service {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (service, transport) = (self.clone(), http2_with(self.transport));
-        let ending = served.ending.clone();
-        let answer = service_fn(move |request| service.clone().answer(request, client.clone(), Arc::clone(&served)));
+        let (service, client, transport) = (Arc::new(self.clone()), Arc::new(client), http2_with(self.transport));
+        let (ending, shared) = (served.ending.clone(), Arc::clone(&served));
+        // Boxed, because hyper and the runtime move the future several times.
+        let answer = service_fn(move |request| {
+            Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
+        });
         async move {
             let mut connection = pin!(transport.serve_connection(TokioIo::new(io), answer));
             tokio::select! {
-                ended = connection.as_mut() => return ended,
+                ended = after_other_tasks(connection.as_mut(), || shared.has_many_streams()) => return ended,
                 () = ending.cancelled() => connection.as_mut().graceful_shutdown(),
             }
             // Streams that wait for the next block never end by themselves.
             timeout(SHUTDOWN_GRACE, connection).await.unwrap_or(Ok(()))
+        }
+    }
+}
+
+/// Polls a connection only after the other tasks that are ready, while `is_worth_it`.
+///
+/// The runtime runs a task right after the one that woke it. Each stream's answer would then be a system call of its
+/// own, although one decision answers a hundred streams.
+async fn after_other_tasks<F: Future>(mut connection: Pin<&mut F>, is_worth_it: impl Fn() -> bool) -> F::Output {
+    loop {
+        let mut is_woken = false;
+        let polled = poll_fn(|cx| match std::mem::replace(&mut is_woken, true) {
+            false => connection.as_mut().poll(cx).map(Some),
+            true => Poll::Ready(None),
+        });
+        if let Some(ended) = polled.await {
+            return ended;
+        }
+        if is_worth_it() {
+            tokio::task::yield_now().await;
         }
     }
 }
@@ -140,6 +164,7 @@ fn http2_with(limits: TransportLimits) -> http2::Builder<StreamExecutor> {
     let mut builder = http2::Builder::new(StreamExecutor);
     builder
         .timer(TokioTimer::new())
+        .auto_date_header(false)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
