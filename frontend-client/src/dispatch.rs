@@ -36,8 +36,8 @@ use self::sources::Sources;
 use self::traffic::Traffic;
 use self::waiting::{Reason, Waiting, WaitingEnvelopes};
 use crate::limits::{
-    ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DECISIONS_PER_PATIENCE, PATIENCE_FOR_SIZE_MAX, PATIENCE_MAX,
-    PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES,
+    ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DECISIONS_PER_PATIENCE, GATHER_MAX, PATIENCE_FOR_SIZE_MAX,
+    PATIENCE_MAX, PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES,
 };
 
 /// SHA-256 of the bytes of an envelope.
@@ -359,15 +359,10 @@ impl<E: Envelope> Dispatcher<E> {
             let is_missed = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
             if is_missed {
                 self.sources.on_missed(source, now);
-            } else if reason == Reason::Forwarded {
-                self.forwarding.backoff.on_failed(now);
             }
+            self.stop_waiting(Some(digest), now, outlet);
             if is_missed || reason == Reason::Forwarded {
-                let last = self.sources.get_mut(source).and_then(|history| history.last_waiting.take());
-                self.stop_waiting(Some(digest), now, outlet);
-                self.stop_waiting(last, now, outlet);
-            } else {
-                self.stop_waiting(Some(digest), now, outlet);
+                self.flush_source(source, now, outlet);
             }
             overdue += 1;
         }
@@ -395,9 +390,17 @@ impl<E: Envelope> Dispatcher<E> {
     /// Submits an envelope that waits, after those that its source sent before it.
     fn stop_waiting(&mut self, last: Option<EnvelopeDigest>, now: Instant, outlet: &mut impl Outlet<E>) {
         for (digest, waiting) in self.waiting.remove_up_to(last) {
+            if waiting.reason == Reason::Forwarded && now >= waiting.since + 2 * GATHER_MAX {
+                self.forwarding.backoff.on_failed(now);
+            }
             self.forwarding.on_submitted(digest, now);
             waiting.into_envelopes().for_each(|envelope| outlet.submit(envelope));
         }
+    }
+
+    fn flush_source(&mut self, source: Source, now: Instant, outlet: &mut impl Outlet<E>) {
+        let last = self.sources.get_mut(source).and_then(|history| history.last_waiting.take());
+        self.stop_waiting(last, now, outlet);
     }
 
     /// Earlier envelopes of the source go first, so that those of one stream keep their order.
@@ -408,8 +411,7 @@ impl<E: Envelope> Dispatcher<E> {
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
-        let last = self.sources.get_mut(source).and_then(|history| history.last_waiting.take());
-        self.stop_waiting(last, now, outlet);
+        self.flush_source(source, now, outlet);
         self.recent.insert(digest, Seen::FromClient(source));
         self.forwarding.on_submitted(digest, now);
         outlet.submit(envelope);

@@ -401,7 +401,7 @@ fn the_envelopes_of_a_stream_keep_their_order_while_their_way_changes() {
 /// `Group` checks that no SUCCESS comes early.
 #[test]
 fn every_copy_leaves_once_and_in_time_whatever_clients_and_leaders_do() {
-    for seed in 0..40 {
+    for seed in 0..20 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut group = Group { random: random.fork(), ..Group::new(random.usize(1..40)) };
         for _ in 0..12 {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use mod_smart::request::NO_REQUEST;
-use mod_smart::{Action, Answer, Client, Event, Message, Recipients, ReplicaId, RequestId, SessionId};
+use mod_smart::{Action, Answer, Client, Event, Message, Recipients, Record, ReplicaId, RequestId, SessionId};
 
 use super::disk_thread::Batch;
 
@@ -81,6 +81,29 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
+/// The record of the last decision, while no action has followed it.
+///
+/// Nothing waits for that record, so it needs no sync of its own. It is written with the next actions, which are a
+/// STATUS at the latest. A crash before that is like one before a slow sync.
+#[derive(Debug, Default)]
+pub struct LastDecision(Option<Action>);
+
+impl LastDecision {
+    /// Gives the actions of a step behind the record that was kept, and keeps their last if it is their only record.
+    #[must_use]
+    pub fn defer(&mut self, mut actions: Vec<Action>) -> Vec<Action> {
+        if actions.is_empty() {
+            return actions;
+        }
+        actions.splice(0..0, self.0.take());
+        let first_record = actions.iter().position(|action| matches!(action, Action::Persist(_)));
+        if first_record == Some(actions.len() - 1) {
+            self.0 = actions.pop_if(|action| matches!(action, Action::Persist(Record::Decided(_))));
+        }
+        actions
+    }
+}
+
 /// Prepends an answer that names the lowest open session number for each client that is told that its session has
 /// ended. The client cannot derive the number from its clock: it may have been evicted, and other clients may have
 /// started with greater numbers.
@@ -103,7 +126,9 @@ pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Ve
 mod tests {
     use mod_smart::MisbehaviourKind;
     use mod_smart::certificate::{Vote, VoteKind};
-    use mod_smart::{Digest, Epoch, InstanceId, Misbehaviour, Record, Statement};
+    use mod_smart::{
+        Digest, Epoch, GroupId, InstanceId, Limits, Misbehaviour, Replica, Request, Statement, Time, View,
+    };
 
     use super::*;
 
@@ -149,6 +174,41 @@ mod tests {
         assert_eq!(held.records, [Record::Voted(vote)]);
         assert_eq!(held.then, [sign(), status()]);
         assert!(split(Vec::new()).iter().all(Option::is_none));
+    }
+
+    /// The last action of a lone replica that orders a request.
+    fn record_of_a_decision() -> Action {
+        let (me, group, key) = (ReplicaId(0), GroupId([0; 32]), crate::keys::VoteKey::from_secret([1; 32]));
+        let mut replica = Replica::new(me, View::flat(group, 1).unwrap(), Limits::default());
+        let id = RequestId { client: Client::Replica(me), session: SessionId(1), sequence: mod_smart::Sequence(1) };
+        let mut events = vec![Event::Request(Request { id, body: bytes::Bytes::new() }.seal(group, &key))];
+        let mut last = None;
+        while let Some(event) = events.pop() {
+            let mut actions = Vec::new();
+            replica.handle(Time(0), event, &mut actions);
+            last = actions.last().cloned();
+            for action in actions {
+                if let Action::Sign(_, vote) = action {
+                    events.push(Event::Message(vote.sign(group, me, &key).loop_back(me)));
+                }
+            }
+        }
+        last.unwrap()
+    }
+
+    #[test]
+    fn the_record_of_a_decision_waits_for_the_next_action_and_stays_before_it() {
+        let vote = Vote { kind: VoteKind::Accept, instance: InstanceId(1), epoch: Epoch(0), digest: Digest([0; 32]) };
+        let record = record_of_a_decision();
+        let decided = || record.clone();
+        let (voted, other) = (|| Action::Persist(Record::Voted(vote)), || Action::Retract);
+        let mut last = LastDecision::default();
+        assert_eq!(last.defer(vec![other(), decided()]), [other()]);
+        assert_eq!(last.defer(Vec::new()), []);
+        assert_eq!(last.defer(vec![other(), decided()]), [decided(), other(), decided()]);
+        for kept_as_it_is in [vec![voted(), decided()], vec![decided(), other()], vec![voted()], vec![other()]] {
+            assert_eq!(last.defer(kept_as_it_is.clone()), kept_as_it_is);
+        }
     }
 
     #[test]

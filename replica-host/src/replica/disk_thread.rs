@@ -182,10 +182,14 @@ struct Worker<T> {
 }
 
 impl<T> Batch<T> {
-    /// Whether the commit may be delayed: the batch holds only request bodies. A batch without records is released as
-    /// soon as the earlier ones are durable.
+    /// Whether the commit may be delayed: the batch holds only request bodies, perhaps behind a decision. A
+    /// batch without records is released as soon as the earlier ones are durable.
     fn can_wait(&self) -> bool {
-        !self.records.is_empty() && self.records.iter().all(|record| matches!(record, Record::Body(_)))
+        let bodies = match &self.records[..] {
+            [Record::Decided(_), rest @ ..] => rest,
+            all => all,
+        };
+        !bodies.is_empty() && bodies.iter().all(|record| matches!(record, Record::Body(_)))
     }
 }
 

@@ -10,7 +10,7 @@ use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, R
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
-use crate::replica::actions::{name_open_sessions, split};
+use crate::replica::actions::{LastDecision, name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
 use crate::replica::drop_pace::DropPace;
@@ -127,7 +127,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     replica.enable_early_proposals();
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
-    let mut drops = DropPace::default();
+    let (mut drops, mut last_decision) = (DropPace::default(), LastDecision::default());
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
     loop {
@@ -174,7 +174,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         name_open_sessions(|client| replica.lowest_session(client), &mut actions);
-        for batch in split(std::mem::take(&mut actions)).into_iter().flatten() {
+        for batch in split(last_decision.defer(std::mem::take(&mut actions))).into_iter().flatten() {
             if outbox.batches.send(batch).await.is_err() {
                 return;
             }

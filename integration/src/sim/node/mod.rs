@@ -19,7 +19,7 @@ use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Event, Record, Replica, ReplicaId, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::journal::{Journal, JournalReader};
-use replica_host::replica::actions::split;
+use replica_host::replica::actions::{LastDecision, split};
 use replica_host::replica::disk_thread;
 use replica_host::replica::own_requests::OwnRequests;
 
@@ -77,6 +77,7 @@ pub(crate) struct Process {
     pub votes: OwnVotes,
     /// What waits for the disk, and what the disk works on.
     pub waiting: VecDeque<Batch>,
+    pub last_decision: LastDecision,
     pub syncing: Option<Vec<Batch>>,
     /// Events that wait for the replica, its own messages among them.
     pub own: VecDeque<Event>,
@@ -166,6 +167,6 @@ impl Process {
 
     /// Queues the actions of one step for the disk.
     pub fn enqueue(&mut self, actions: Vec<Action>) {
-        self.waiting.extend(split(actions).into_iter().flatten());
+        self.waiting.extend(split(self.last_decision.defer(actions)).into_iter().flatten());
     }
 }

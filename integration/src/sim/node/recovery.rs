@@ -8,6 +8,7 @@ use mod_smart::{Action, Decision, Recovered, Replica};
 use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found};
 use replica_host::disk::Disk;
 use replica_host::journal::{Journal, Replay};
+use replica_host::replica::actions::LastDecision;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
 
@@ -211,6 +212,7 @@ impl World {
             ledger,
             votes,
             waiting: std::collections::VecDeque::new(),
+            last_decision: LastDecision::default(),
             syncing: None,
             own: std::collections::VecDeque::new(),
             wake_at: None,
