@@ -121,6 +121,8 @@ pub struct Dispatcher<E> {
     recent: Recent<Seen>,
     /// The members that have announced an envelope. Kept apart, so that announcements displace nothing else.
     holders: Recent<Voters>,
+    /// The members whose announcements are worth waiting for.
+    announcers: Voters,
     sources: Sources,
     traffic: Traffic,
     waiting: WaitingEnvelopes<E>,
@@ -154,6 +156,7 @@ impl<E: Envelope> Dispatcher<E> {
             leader: Leader::Unknown,
             recent: Recent::new(RECENT_ENVELOPES),
             holders: Recent::new(RECENT_ENVELOPES / 8),
+            announcers: Voters::NONE,
             sources: Sources::default(),
             traffic: Traffic::default(),
             waiting: WaitingEnvelopes::new(),
@@ -239,6 +242,9 @@ impl<E: Envelope> Dispatcher<E> {
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
+        if !self.forwarding.admits(member, envelope.bytes(), now) {
+            return;
+        }
         match self.recent.get(&digest) {
             None | Some(Seen::Requested) if self.leader == Leader::Own => {
                 self.recent.insert(digest, Seen::FromMember(member));
@@ -268,6 +274,7 @@ impl<E: Envelope> Dispatcher<E> {
         if self.leader != Leader::Own {
             return;
         }
+        self.announcers.insert(member);
         for digest in digests {
             let mut holders = self.holders.get(digest).unwrap_or_default();
             if holders.is_empty()
@@ -336,10 +343,9 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// An envelope that waits here, if this member may refer to it: only the leader is sent announcements.
-    #[must_use]
-    pub fn find(&self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
-        self.waiting.get(digest).filter(|_| self.is_led_by(member)).map(|waiting| &waiting.envelope)
+    /// An envelope that waits here, if this member may refer to it: only the leader may, and only once.
+    pub fn refer_to(&mut self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
+        if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }
     }
 
     /// When [`Self::on_wake`] has something to do.
@@ -442,7 +448,7 @@ impl<E: Envelope> Dispatcher<E> {
     }
 
     fn is_held_by_all(&self, digest: &EnvelopeDigest) -> bool {
-        self.holders.get(digest).unwrap_or_default().len() + 1 >= self.members
+        self.announcers.bits() & !self.holders.get(digest).unwrap_or_default().bits() == 0
     }
 
     fn gather(&mut self, envelope: E, digest: EnvelopeDigest, now: Instant, outlet: &mut impl Outlet<E>) {
@@ -459,8 +465,9 @@ impl<E: Envelope> Dispatcher<E> {
 
     fn submit_gathered(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
         for (digest, source) in &self.gathering.awaited {
-            if self.holders.get(digest).is_none() {
-                self.sources.on_missed(*source, now);
+            match self.holders.get(digest) {
+                Some(holders) => self.announcers = holders,
+                None => self.sources.on_missed(*source, now),
             }
         }
         let mut batch = Vec::new();

@@ -135,6 +135,17 @@ pub fn report_disagreement() {
     }
 }
 
+/// Whether members of every release at the channel's level can verify this envelope's creator. Nodes do not check that,
+/// so a frontend must, also for envelopes that another one has admitted.
+#[must_use]
+pub fn is_of_level(channel: &Channel, config: &ChannelConfig, envelope: Bytes) -> bool {
+    let unsupported = || {
+        let envelope = Envelope::decode(envelope).ok()?;
+        first_release::of_identity(&config.msps().deserialise(&envelope.signature_header().ok()?.creator).ok()?)
+    };
+    channel.level().admit(config, unsupported).is_ok()
+}
+
 /// An envelope that is being validated.
 struct Validation {
     channel: Option<Arc<Channel>>,

@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use mod_smart::ReplicaId;
+
 use super::EnvelopeDigest;
 use super::backoff::Backoff;
 use super::traffic::Traffic;
@@ -15,12 +17,13 @@ use crate::limits::{
 
 #[derive(Debug)]
 pub(super) struct Forwarding {
-    /// Bytes that this frontend may forward in a period.
+    /// Bytes that a frontend may forward in a period.
     allowance: usize,
-    period_began: Option<Instant>,
-    /// The bytes of this period, forwarded or not.
-    bytes: usize,
+    /// The envelopes that this frontend could have forwarded.
+    own: Meter,
     heavy_until: Option<Instant>,
+    /// What each member has forwarded to this frontend.
+    members: Vec<Meter>,
     pub(super) backoff: Backoff,
     /// The last envelope that this frontend submitted itself. Forwarded ones could overtake it until it is ordered.
     submitted: Option<(EnvelopeDigest, Instant)>,
@@ -28,18 +31,33 @@ pub(super) struct Forwarding {
     pub(super) deferred: Vec<EnvelopeDigest>,
 }
 
+#[derive(Clone, Debug, Default)]
+struct Meter {
+    period_began: Option<Instant>,
+    bytes: usize,
+}
+
+impl Meter {
+    /// Counts an envelope, and returns the bytes of this period.
+    fn add(&mut self, bytes: usize, now: Instant) -> usize {
+        if self.period_began.is_none_or(|began| now >= began + PERIOD) {
+            (self.period_began, self.bytes) = (Some(now), 0);
+        }
+        self.bytes = self.bytes.saturating_add(bytes + ENVELOPE_OVERHEAD_BYTES);
+        self.bytes
+    }
+}
+
 impl Forwarding {
     pub(super) fn new(members: usize) -> Self {
         // Each of the others may forward as much, and the leader sends it to each of them.
         let others = members.saturating_sub(1).max(1);
-        let allowance = FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others);
-        let backoff = Backoff::default();
         Self {
-            allowance,
-            period_began: None,
-            bytes: 0,
+            allowance: FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others),
+            own: Meter::default(),
             heavy_until: None,
-            backoff,
+            members: vec![Meter::default(); members],
+            backoff: Backoff::default(),
             submitted: None,
             deferred: Vec::new(),
         }
@@ -47,12 +65,8 @@ impl Forwarding {
 
     /// Counts an envelope, and says whether to forward it.
     pub(super) fn pays_for(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
-        if self.period_began.is_none_or(|began| now >= began + PERIOD) {
-            (self.period_began, self.bytes) = (Some(now), 0);
-        }
-        self.bytes = self.bytes.saturating_add(bytes + ENVELOPE_OVERHEAD_BYTES);
         // Each change to submitting repeats the envelopes that wait, so it must be rare.
-        if self.bytes > self.allowance {
+        if self.own.add(bytes, now) > self.allowance {
             self.heavy_until = Some(now + HEAVY_FOR);
         }
         bytes <= FORWARDED_ENVELOPE_BYTES_MAX
@@ -60,6 +74,13 @@ impl Forwarding {
             && self.backoff.is_over(now)
             && traffic.is_busy(now)
             && traffic.decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
+    }
+
+    /// Counts a member's envelope, and says whether a correct member could have forwarded it. Its periods are not ours,
+    /// so one of ours may hold two of its allowances.
+    pub(super) fn admits(&mut self, member: ReplicaId, bytes: usize, now: Instant) -> bool {
+        let total = self.members.get_mut(member.index()).map(|meter| meter.add(bytes, now));
+        bytes <= FORWARDED_ENVELOPE_BYTES_MAX && total.is_some_and(|total| total <= 2 * self.allowance)
     }
 
     pub(super) const fn on_submitted(&mut self, digest: EnvelopeDigest, now: Instant) {

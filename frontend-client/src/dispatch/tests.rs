@@ -347,6 +347,27 @@ fn the_leader_sends_no_large_envelope_to_those_who_have_it() {
 }
 
 #[test]
+fn the_leader_does_not_wait_again_for_a_member_that_announces_nothing() {
+    let mut group = Group { bytes: 1 << 20, ..with_gateway(1) };
+    group.send(10, 50 * MS, |_| ALL.to_vec());
+    group.send(1, 50 * MS, |_| vec![0, 1, 2]);
+    group.settle();
+    group.send(10, 50 * MS, |_| vec![0, 1, 2]);
+    assert!(group.abridged == 20 && group.longest < GATHER_MAX, "{} {:?}", group.abridged, group.longest);
+}
+
+#[test]
+fn a_member_cannot_fill_the_requests_of_the_leader() {
+    let mut group = Group::new(10);
+    for number in 0..5000 {
+        let copy = Copy { number, channel: ChannelId::new("ch").unwrap(), bytes: 10_000, sent: None };
+        group.at(MS, 0, Event::Forward(copy, ReplicaId(3)));
+    }
+    group.run(50 * MS);
+    assert!((1..60).contains(&group.order.len()), "{}", group.order.len());
+}
+
+#[test]
 fn a_leader_that_withholds_envelopes_delays_them_by_a_bounded_time_and_ever_more_rarely() {
     let to_all = |_| ALL.to_vec();
     let to_a_follower = |_| vec![2];

@@ -10,8 +10,8 @@ use super::{EnvelopeDigest, Source};
 #[derive(Debug)]
 pub(super) struct WaitingEnvelopes<E> {
     by_digest: BTreeMap<EnvelopeDigest, Waiting<E>>,
-    /// Oldest first. Any but the first may have left.
-    by_age: VecDeque<EnvelopeDigest>,
+    /// Oldest first, with the time of arrival. Any but the first may have left, or have left and come again.
+    by_age: VecDeque<(EnvelopeDigest, Instant)>,
 }
 
 /// One envelope, with the copies of it that came to this frontend.
@@ -24,6 +24,8 @@ pub(super) struct Waiting<E> {
     pub(super) since: Instant,
     /// The envelope of the same source that waited before it.
     previous: Option<EnvelopeDigest>,
+    /// Has a request referred to it?
+    is_referred_to: bool,
 }
 
 /// Why an envelope is not submitted.
@@ -44,7 +46,7 @@ impl<E> Waiting<E> {
         reason: Reason,
         since: Instant,
     ) -> Self {
-        Self { envelope, copies: Vec::new(), source, reason, since, previous }
+        Self { envelope, copies: Vec::new(), source, reason, since, previous, is_referred_to: false }
     }
 
     pub(super) fn into_envelopes(self) -> impl Iterator<Item = E> {
@@ -61,8 +63,8 @@ impl<E> WaitingEnvelopes<E> {
         match self.by_digest.entry(digest) {
             Entry::Occupied(known) => known.into_mut().copies.push(waiting.envelope),
             Entry::Vacant(place) => {
+                self.by_age.push_back((digest, waiting.since));
                 place.insert(waiting);
-                self.by_age.push_back(digest);
             }
         }
     }
@@ -71,14 +73,22 @@ impl<E> WaitingEnvelopes<E> {
         self.by_digest.get(digest)
     }
 
+    /// Gives an envelope once, so that short references cannot make a node copy it again and again.
+    pub(super) fn refer_to(&mut self, digest: &EnvelopeDigest) -> Option<&E> {
+        let waiting = self.by_digest.get_mut(digest)?;
+        (!std::mem::replace(&mut waiting.is_referred_to, true)).then_some(&waiting.envelope)
+    }
+
     pub(super) fn oldest(&self) -> Option<(EnvelopeDigest, &Waiting<E>)> {
-        let digest = self.by_age.front()?;
+        let (digest, _) = self.by_age.front()?;
         Some((*digest, self.by_digest.get(digest)?))
     }
 
     pub(super) fn remove(&mut self, digest: &EnvelopeDigest) -> Option<Waiting<E>> {
         let waiting = self.by_digest.remove(digest)?;
-        while self.by_age.front().is_some_and(|oldest| !self.by_digest.contains_key(oldest)) {
+        while let Some((oldest, since)) = self.by_age.front()
+            && self.by_digest.get(oldest).is_none_or(|waiting| waiting.since != *since)
+        {
             self.by_age.pop_front();
         }
         Some(waiting)
@@ -93,5 +103,25 @@ impl<E> WaitingEnvelopes<E> {
         }
         removed.reverse();
         removed
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_envelope_that_comes_again_does_not_hide_an_older_one() {
+        let (mut waiting, start) = (WaitingEnvelopes::new(), Instant::now());
+        let at = |second| Waiting::new((), (Source(0), None), Reason::Expected, start + Duration::from_secs(second));
+        (0..3).for_each(|number| waiting.insert([number; 32], at(number.into())));
+        waiting.remove(&[1; 32]);
+        waiting.insert([1; 32], at(9));
+        waiting.remove(&[0; 32]);
+        assert_eq!(waiting.oldest().map(|(digest, _)| digest), Some([2; 32]));
+        assert_eq!((waiting.refer_to(&[1; 32]).copied(), waiting.refer_to(&[1; 32])), (Some(()), None));
     }
 }

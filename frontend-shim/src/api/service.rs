@@ -21,6 +21,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use fabric_proto::common::Status;
@@ -33,6 +34,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use prost::Message as _;
 use replica_host::net::descriptors;
 use replica_host::stages::Stage;
+use tokio::time::timeout;
 use tonic::body::Body;
 
 use self::connections::{Connection, Connections, OpenStream};
@@ -212,12 +214,12 @@ impl Service {
                     None => messages.right_stream(),
                 };
                 let mut answers = Box::new(Arc::clone(&self.broadcast).answer_received(messages, authorisation));
-                // The headers leave with the first answer, as from Fabric, unless the client has sent nothing yet.
+                // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered soon.
                 let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
                     Poll::Pending if !answers.owes_answer() => Poll::Ready(None),
                     first => first,
                 });
-                let first = Stage::Admission.follow(first).await;
+                let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
                 let answers = futures::stream::iter(first).chain(answers).inspect_ok(count_sent);
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call)
             }
@@ -295,6 +297,8 @@ pub const BROADCAST_PATH: &str = Method::Broadcast.path();
 pub const DELIVER_PATH: &str = Method::Deliver.path();
 /// Path of the health check.
 pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
+/// Some clients read nothing before they have the headers.
+const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
 const GRPC: &str = "application/grpc";
 /// A piece of this size takes no further answer.
 const COALESCED_BYTES_MAX: usize = 2048;

@@ -117,9 +117,9 @@ impl Dispatch {
 
     /// The bytes of an envelope that waits here, and that this member may refer to.
     #[must_use]
-    pub fn find(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.as_ref()?.dispatcher.find((digest, member)).map(|waiting| waiting.order().envelope().clone())
+    pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.as_mut()?.dispatcher.refer_to((digest, member)).map(|waiting| waiting.order().envelope().clone())
     }
 
     pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {
@@ -129,7 +129,7 @@ impl Dispatch {
     }
 
     /// See [`Dispatcher::flush`].
-    pub(crate) fn flush(&self) {
+    pub fn flush(&self) {
         self.with(|dispatcher, now, outlet| dispatcher.flush(now, outlet));
     }
 

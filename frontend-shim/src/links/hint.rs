@@ -123,7 +123,7 @@ impl Abridged {
                 }
             }
         }
-        // Only a request of one envelope is larger than a batch. So a short frame cannot cost more than its envelope did.
+        // Only a request of one envelope is larger than a batch.
         if bytes > if references > 1 { 2 * BATCH_BYTES_MAX } else { BODY_BYTES_MAX } {
             return Err(Incomplete::TooLong(bytes));
         }

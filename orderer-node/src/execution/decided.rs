@@ -38,6 +38,10 @@ pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mu
         (channel, open)
     });
     dispatch.on_decision((decision.requests.iter().map(Sealed::digest), &ordered), changed);
+    // The leader takes no forwards that name the old configuration, and nothing more is ordered here after a move.
+    if outputs.iter().any(|output| matches!(output, Output::Configured { .. } | Output::LeftOver { .. })) {
+        dispatch.flush();
+    }
 }
 
 fn open_block(chain: &Chain) -> OpenBlock {

@@ -63,7 +63,8 @@ pub fn start(
         bodies: Bodies::SharedLedger,
         session_window: Limits::default().session_window,
     })?;
-    let leader = move || Some(status.borrow()).filter(|status| status.is_synced).map(|status| status.leader);
+    // A node that transfers state executes nothing, so nothing may wait for it.
+    let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
     slot.get_or_init(|| frontend.dispatch_as(me, Box::new(leader)));
     // The mesh ends with its last handle, and until then its tasks hold the frontend.
     let counters = mesh.weak_counters();

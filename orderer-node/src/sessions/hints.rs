@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
+use frontend_client::limits::FORWARDED_ENVELOPE_BYTES_MAX;
+use frontend_shim::admission::is_of_level;
 use frontend_shim::links::dispatch::Dispatch;
 use frontend_shim::links::frame::ToFrontend;
 use frontend_shim::links::hint::{Hint, Incomplete};
@@ -43,7 +45,7 @@ impl Hints {
             Hint::Forward(body) => self.forward(body, work).await,
             Hint::Copy(digest) => self.dispatch.on_copy_reported(self.member, digest),
             Hint::Announce(digests) => self.dispatch.on_announced(self.member, &digests),
-            Hint::Abridged(abridged) => match abridged.complete(|digest| self.dispatch.find(self.member, digest)) {
+            Hint::Abridged(abridged) => match abridged.complete(|digest| self.dispatch.refer_to(self.member, digest)) {
                 Ok(request) => return Ok(Some(request)),
                 Err(Incomplete::Missing) => drop(answers.try_send(ToFrontend::Answer(abridged.refusal()).encode())),
                 Err(error) => return Err(SessionEnd::Garbage(error.to_string())),
@@ -55,7 +57,7 @@ impl Hints {
     /// The envelopes are validated like those of a request: one invalid envelope would have the others refuse all that
     /// our frontend sends with it.
     async fn forward(&mut self, body: Bytes, work: &ClientWork) {
-        if !self.host.has_disk_space() {
+        if body.len() > 2 * FORWARDED_ENVELOPE_BYTES_MAX || !self.host.has_disk_space() {
             return;
         }
         let Some(room) = work.room(body.len()).await else { return };
@@ -89,8 +91,11 @@ impl SessionHost {
         let in_force = Arc::clone(&self.validator.configurations().borrow());
         let mut commands = command::decode(body.clone()).unwrap_or_default();
         commands.retain(|command| {
-            matches!(command, Command::Envelopes { channel, sequence, .. }
-                if in_force.get(channel).is_some_and(|config| config.sequence() == *sequence))
+            let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
+            let (Some(config), Some(joined)) = (in_force.get(channel), self.channels.get(channel)) else {
+                return false;
+            };
+            config.sequence() == *sequence && envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
         });
         commands
     }

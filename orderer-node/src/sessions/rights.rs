@@ -58,7 +58,7 @@ pub(crate) struct NoRight {
 #[derive(Debug)]
 pub(crate) struct Reader {
     who: Who,
-    /// Its place in the view, if it connected as a member.
+    /// Its place in the view, if it connected with the current key of a member.
     replica: Option<ReplicaId>,
     /// A result is valid until the channel's configuration changes.
     cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
@@ -101,7 +101,7 @@ impl Reader {
         };
         let replica = match &who {
             Who::Ours => Some(host.me),
-            Who::Other { key, .. } => host.replica_of_key(key),
+            Who::Other { key, was_named, .. } => host.replica_of_key(key).filter(|_| *was_named),
         };
         Ok(Self { who, replica, cached: Mutex::default() })
     }
