@@ -137,6 +137,10 @@ impl Replica {
         if is_leaders && resigns && self.regencies.is_synced() {
             self.stop(now, StopReason::Resigned, actions);
         }
+        // A leader that was replaced while it was away did not cause that change by resigning.
+        if self.has_resigned() && status.regency > self.regencies.current && status.is_synced {
+            self.regencies.reason = Some(StopReason::Shown);
+        }
     }
 }
 

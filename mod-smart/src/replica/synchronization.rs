@@ -314,7 +314,7 @@ impl Replica {
     fn begin(&mut self, now: Time, sync: Sync, announce_to: Recipients, actions: &mut Vec<Action>) {
         actions.push(Action::Persist(Record::Synced(sync.clone())));
         if sync.regency > self.regencies.current {
-            if self.regencies.wants(self.me) < sync.regency {
+            if self.regencies.wants(self.me) < sync.regency || self.has_resigned() {
                 self.regencies.reason = Some(StopReason::Shown);
             }
             self.move_to(now, sync.regency);

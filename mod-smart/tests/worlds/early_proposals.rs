@@ -120,6 +120,18 @@ fn the_restart_of_an_idle_leader_or_of_a_follower_costs_no_leader_change() {
     }
 }
 
+#[test]
+fn a_leader_that_was_replaced_while_it_was_away_changes_nothing_and_names_that_reason() {
+    let mut world = four();
+    world.crash(0);
+    load(&mut world, 4..=6);
+    world.run(SECOND);
+    world.restart(0);
+    world.run(SECOND);
+    check_all_delivered(&world, 6);
+    assert_eq!((regency(&world, 0), world.replica(0).last_stop_reason()), (Regency(1), Some(StopReason::Shown)));
+}
+
 /// Earlier releases take the resignation for the STOP of one replica.
 #[test]
 fn followers_that_know_no_resignation_replace_the_leader_after_their_timeout() {
