@@ -37,12 +37,19 @@ impl Ahead {
         if outputs.iter().any(has_to_wait) {
             return Vec::new();
         }
-        self.copy = Some((ordering, tentative.instance));
         let blocks = outputs.into_iter().filter_map(|output| match output {
             Output::Block(block) => Some(block),
             _ => None,
         });
-        blocks.collect()
+        let blocks: Vec<CutBlock> = blocks.collect();
+        // Both states seal the same pages of digests, which are most of their memory.
+        for block in &blocks {
+            if let Some((ours, theirs)) = ordering.chains.get_mut(&block.channel).zip(decided.chain(&block.channel)) {
+                ours.ordered.share_with(&theirs.ordered);
+            }
+        }
+        self.copy = Some((ordering, tentative.instance));
+        blocks
     }
 
     /// Records that a decision was executed. The copy is kept if it has executed that instance.

@@ -32,8 +32,16 @@ pub const OPENING_VOTES_PER_REPLICA_MAX: usize = CHANNELS_MAX;
 /// How many of the last ordered envelopes of a channel are remembered, so that a repeat is left out.
 pub const ORDERED_DIGESTS_MAX: usize = 65_536;
 
+/// Digests in a full page of that memory. From level 3 on this decides the bytes of a state.
+pub const PAGE_DIGESTS: usize = 8192;
+
+/// Digests in the shortest run of that memory. From level 3 on this decides the bytes of a state.
+pub const RUN_DIGESTS_MIN: usize = 128;
+
 /// Most bytes of a member's consent to a level: a signature by any kind of key.
 pub const CONSENT_BYTES_MAX: usize = 1024;
 
+const _: () = assert!(RUN_DIGESTS_MIN.is_power_of_two() && PAGE_DIGESTS.is_power_of_two());
+const _: () = assert!(RUN_DIGESTS_MIN <= PAGE_DIGESTS && PAGE_DIGESTS < ORDERED_DIGESTS_MAX);
 const _: () = assert!(CONFIG_BLOCK_BYTES_MAX < BODY_BYTES_MAX);
 const _: () = assert!(BODY_BYTES_MAX <= u32::MAX as usize);

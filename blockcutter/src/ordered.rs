@@ -4,28 +4,33 @@
 //! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes and evicts the
 //! oldest first. So it is replicated state of bounded size, equal on every replica.
 
-use std::collections::{BTreeSet, VecDeque};
+mod runs;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(crate) use self::runs::Runs;
 use crate::limits::ORDERED_DIGESTS_MAX;
 
 /// SHA-256 of the bytes of an envelope.
 pub type EnvelopeDigest = [u8; 32];
 
-/// The digests of the last ordered envelopes, in order, and an index that finds them.
+/// The digests of the last ordered envelopes, in order, and an index that finds them. A clone shares most of its memory
+/// until it changes.
 #[derive(Clone, Debug, Default)]
 pub struct OrderedDigests {
-    digests: VecDeque<EnvelopeDigest>,
+    digests: Runs,
     /// The ticket (running number) of the oldest digest; later digests have the following ones.
-    oldest: u32,
-    index: Index,
+    oldest: u16,
+    index: Arc<Index>,
 }
 
 impl OrderedDigests {
     /// Whether this envelope was ordered recently.
     #[must_use]
     pub fn contains(&self, digest: &EnvelopeDigest) -> bool {
-        let mut candidates = self.index.candidates(digest);
-        candidates.any(|ticket| self.digest(ticket) == Some(digest)) || self.index.crowded.contains(digest)
+        let is_it = |ticket: u16| self.digests.at(ticket.wrapping_sub(self.oldest).into()) == digest;
+        self.index.candidates(digest).any(is_it) || self.index.crowded.contains(digest)
     }
 
     /// Adds a digest and returns whether it was new. A known digest keeps its age.
@@ -33,52 +38,71 @@ impl OrderedDigests {
         if self.contains(&digest) {
             return false;
         }
-        if self.digests.len() >= self.index.digests_usual() {
+        let is_full = self.digests.len() == ORDERED_DIGESTS_MAX;
+        if !is_full && self.digests.len() >= self.index.digests_usual() {
             self.grow();
         }
-        let ticket = self.oldest.wrapping_add(self.digests.len() as u32);
-        self.index.insert(&digest, ticket);
-        self.digests.push_back(digest);
-        if self.digests.len() > ORDERED_DIGESTS_MAX
-            && let Some(oldest) = self.digests.pop_front()
-        {
-            self.index.remove(&oldest, self.oldest);
+        let index = Arc::make_mut(&mut self.index);
+        if is_full {
+            index.remove(self.digests.at(0), self.oldest);
+            self.digests.pop();
             self.oldest = self.oldest.wrapping_add(1);
         }
+        index.insert(&digest, self.oldest.wrapping_add(self.digests.len() as u16));
+        self.digests.push(digest);
         true
     }
 
     /// The digests, oldest first.
     #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &EnvelopeDigest> {
-        self.digests.iter()
+        (0..self.digests.len()).map(|place| self.digests.at(place))
     }
 
-    fn digest(&self, ticket: u32) -> Option<&EnvelopeDigest> {
-        self.digests.get(ticket.wrapping_sub(self.oldest) as usize)
+    /// An empty memory whose first page begins with these evicted digests.
+    pub(crate) fn after(evicted: &[EnvelopeDigest]) -> Self {
+        Self { digests: Runs::after(evicted), ..Self::default() }
+    }
+
+    pub(crate) const fn runs(&self) -> &Runs {
+        &self.digests
+    }
+
+    /// Begins the first page with the oldest digest, as a memory does that was restored from a format without pages.
+    pub(crate) fn drop_evicted(&mut self) {
+        if self.digests.stored() > self.digests.len() {
+            let mut digests = Runs::default();
+            self.iter().for_each(|digest| digests.push(*digest));
+            self.digests = digests;
+        }
+    }
+
+    /// Shares the pages that another memory has too.
+    pub(crate) fn share_with(&mut self, other: &Self) {
+        self.digests.share_with(&other.digests);
     }
 
     fn grow(&mut self) {
         let buckets = vec![Bucket::default(); (2 * self.index.buckets.len()).max(BUCKETS_MIN)];
         let mut index = Index { buckets, crowded: BTreeSet::new() };
-        for (place, digest) in self.digests.iter().enumerate() {
-            index.insert(digest, self.oldest.wrapping_add(place as u32));
+        for (place, digest) in self.iter().enumerate() {
+            index.insert(digest, self.oldest.wrapping_add(place as u16));
         }
-        self.index = index;
+        self.index = Arc::new(index);
     }
 }
 
-/// Compares the digests only; the layout of the index does not matter.
+/// Compares the digests only; the layout of the pages and of the index does not matter.
 impl PartialEq for OrderedDigests {
     fn eq(&self, other: &Self) -> bool {
-        self.digests == other.digests
+        self.iter().eq(other.iter())
     }
 }
 
 impl Eq for OrderedDigests {}
 
 /// A hash index from digests to tickets. It is queried several times for every envelope, so a lookup should cost one
-/// memory access: two cache lines that hold sixteen entries, half of which are in use on average.
+/// memory access: a cache line that holds sixteen entries, half of which are in use on average.
 ///
 /// A malicious client can grind digests that collide. A digest whose bucket is full goes into a tree, so the worst case
 /// is a tree lookup.
@@ -91,11 +115,11 @@ struct Index {
 
 /// Entries that begin with the same bits.
 #[derive(Clone, Debug, Default)]
+#[repr(align(64))]
 struct Bucket {
-    used: u16,
-    /// Bits of the digest that do not choose the bucket.
-    tags: [u32; BUCKET_ENTRIES],
-    tickets: [u32; BUCKET_ENTRIES],
+    /// Bits of the digest that do not choose the bucket, or [`FREE`].
+    tags: [u16; BUCKET_ENTRIES],
+    tickets: [u16; BUCKET_ENTRIES],
 }
 
 impl Index {
@@ -105,38 +129,32 @@ impl Index {
     }
 
     fn bucket_of(&self, digest: &EnvelopeDigest) -> usize {
-        word(digest, 0) as usize & self.buckets.len().wrapping_sub(1)
+        u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) as usize & self.buckets.len().wrapping_sub(1)
     }
 
     /// Tickets of digests that may be this one.
-    fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = u32> {
-        let (bucket, tag) = (self.buckets.get(self.bucket_of(digest)), word(digest, 1));
-        bucket.into_iter().flat_map(move |bucket| {
-            bucket.entries().filter(move |entry| bucket.tags[*entry] == tag).map(|entry| bucket.tickets[entry])
-        })
+    fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = u16> {
+        let (bucket, tag) = (self.buckets.get(self.bucket_of(digest)), tag_of(digest));
+        bucket.into_iter().flat_map(move |bucket| bucket.entries(tag).map(|entry| bucket.tickets[entry]))
     }
 
-    fn insert(&mut self, digest: &EnvelopeDigest, ticket: u32) {
+    fn insert(&mut self, digest: &EnvelopeDigest, ticket: u16) {
         let bucket = self.bucket_of(digest);
-        let free = self.buckets.get(bucket).map(|bucket| bucket.used.trailing_ones() as usize);
-        match (self.buckets.get_mut(bucket), free) {
-            (Some(bucket), Some(free)) if free < BUCKET_ENTRIES => {
-                bucket.used |= 1 << free;
-                bucket.tags[free] = word(digest, 1);
-                bucket.tickets[free] = ticket;
-            }
-            _ => {
-                self.crowded.insert(*digest);
-            }
+        if let Some(bucket) = self.buckets.get_mut(bucket)
+            && let Some(free) = bucket.entries(FREE).next()
+        {
+            (bucket.tags[free], bucket.tickets[free]) = (tag_of(digest), ticket);
+        } else {
+            self.crowded.insert(*digest);
         }
     }
 
-    fn remove(&mut self, digest: &EnvelopeDigest, ticket: u32) {
+    fn remove(&mut self, digest: &EnvelopeDigest, ticket: u16) {
         let bucket = self.bucket_of(digest);
         if let Some(bucket) = self.buckets.get_mut(bucket)
-            && let Some(entry) = bucket.entries().find(|entry| bucket.tickets[*entry] == ticket)
+            && let Some(entry) = bucket.entries(tag_of(digest)).find(|entry| bucket.tickets[*entry] == ticket)
         {
-            bucket.used &= !(1 << entry);
+            bucket.tags[entry] = FREE;
         } else {
             self.crowded.remove(digest);
         }
@@ -144,24 +162,35 @@ impl Index {
 }
 
 impl Bucket {
-    fn entries(&self) -> impl Iterator<Item = usize> + use<> {
-        let used = self.used;
-        (0..BUCKET_ENTRIES).filter(move |entry| used & (1 << entry) != 0)
+    /// The entries with this tag. All are compared at once, so that no branch waits for the cache line.
+    fn entries(&self, tag: u16) -> impl Iterator<Item = usize> + use<> {
+        let mut found = (0..BUCKET_ENTRIES).fold(0_u16, |found, at| found | u16::from(self.tags[at] == tag) << at);
+        std::iter::from_fn(move || {
+            let entry = (found != 0).then(|| found.trailing_zeros() as usize)?;
+            found &= found - 1;
+            Some(entry)
+        })
     }
 }
 
-fn word(digest: &EnvelopeDigest, number: usize) -> u32 {
-    let bytes = &digest[4 * number..4 * number + 4];
-    bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte))
+fn tag_of(digest: &EnvelopeDigest) -> u16 {
+    u16::from_be_bytes([digest[4], digest[5]]).max(FREE + 1)
 }
 
 const BUCKET_ENTRIES: usize = 16;
+
+/// The tag of an entry that is not in use.
+const FREE: u16 = 0;
+
+const _: () = assert!(ORDERED_DIGESTS_MAX <= 1 << u16::BITS, "tickets tell all digests apart");
 
 /// The initial size, small so that a quiet channel uses little memory.
 const BUCKETS_MIN: usize = 64;
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
     use super::*;
 
     fn digest(number: usize) -> EnvelopeDigest {
@@ -238,7 +267,19 @@ mod tests {
     fn few_are_crowded_out_of_their_bucket() {
         let mut ordered = OrderedDigests::default();
         scattered(2 * ORDERED_DIGESTS_MAX as u64).for_each(|digest| assert!(ordered.insert(digest)));
+        assert_eq!(size_of_val(&ordered.index.buckets[..]), 512 << 10);
         assert!(ordered.index.crowded.len() < ORDERED_DIGESTS_MAX / 100, "{}", ordered.index.crowded.len());
+    }
+
+    #[test]
+    fn a_copy_that_learns_the_same_digests_shares_their_pages() {
+        let (mut decided, mut copy) = (OrderedDigests::default(), OrderedDigests::default());
+        scattered(20_000).for_each(|digest| assert!(decided.insert(digest)));
+        scattered(30_000).for_each(|digest| assert!(copy.insert(digest)));
+        copy.share_with(&decided);
+        let pairs = copy.runs().sealed().zip(decided.runs().sealed());
+        assert_eq!(pairs.filter(|(ours, theirs)| ours.as_ptr() == theirs.as_ptr()).count(), 2);
+        assert!(copy.iter().copied().eq(scattered(30_000)));
     }
 
     #[test]

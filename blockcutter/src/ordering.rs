@@ -346,6 +346,8 @@ impl Ordering {
             self.level = level;
             // A member that was restored from a level 1 snapshot lacks `active_at`, so all members reset it.
             self.chains.values_mut().for_each(|chain| chain.active_at = at);
+            // Likewise, no snapshot below level 3 says where the pages of digests begin.
+            self.chains.values_mut().for_each(|chain| chain.ordered.drop_evicted());
             self.forget_moved();
             out.push(Output::LevelRaised(level));
         }

@@ -29,6 +29,8 @@ pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
         ("asks_per_replica_max", limits::OPENING_VOTES_PER_REPLICA_MAX as u64),
         ("ordered_digests_max", limits::ORDERED_DIGESTS_MAX as u64),
         ("idle_instances_min", limits::IDLE_INSTANCES_MIN),
+        ("page_digests", limits::PAGE_DIGESTS as u64),
+        ("run_digests_min", limits::RUN_DIGESTS_MIN as u64),
     ]
 }
 

@@ -6,20 +6,23 @@
 //! A quorum has signed the digest of a snapshot before it is decoded. So the checks here guard against bugs and against
 //! bytes passed in by accident. They still never panic.
 
+mod pieces;
+
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use mod_smart::checkpoint::Snapshot;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
+use self::pieces::{Lasting, PieceWriter};
 use crate::admission::{EnvelopeReject, admit_envelope};
 use crate::chain::Chain;
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
 use crate::level::Level;
-use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, ORDERED_DIGESTS_MAX};
+use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
-use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::ordering::forgetting::Tombstone;
 use crate::tip::Tip;
@@ -65,24 +68,35 @@ impl Ordering {
     /// The state as bytes: equal for equal states.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
-        let mut writer = Writer::default();
-        writer.u16(format_of(self.level));
-        writer.raw(&self.view.group().0);
-        writer.count(self.chains.len());
-        for chain in self.chains.values() {
-            write_chain(&mut writer, chain);
+        self.shared_snapshot().concat()
+    }
+
+    /// The same bytes as pieces that share config blocks and digests with the state.
+    #[must_use]
+    pub fn shared_snapshot(&self) -> Snapshot {
+        let mut pieces = PieceWriter::new(self.level);
+        pieces.fields.u16(format_of(self.level));
+        pieces.fields.raw(&self.view.group().0);
+        if self.level >= Level::COMPACT {
+            let lasting = self.chains.values().flat_map(|it| it.ordered.runs().sealed().chain([&it.config_block]));
+            pieces.fields.u64(lasting.map(|part| part.len() as u64).sum());
         }
+        pieces.fields.count(self.chains.len());
+        for chain in self.chains.values() {
+            write_chain(&mut pieces, chain);
+        }
+        let writer = &mut pieces.fields;
         let votes: Vec<OpeningVote> = self.opening_votes.iter().collect();
         writer.count(votes.len());
         for vote in votes {
-            write_channel(&mut writer, &vote.channel);
+            write_channel(writer, &vote.channel);
             writer.u16(vote.replica.0);
             writer.raw(&vote.genesis);
         }
         if self.level >= Level::FORGETTING {
-            write_past(&mut writer, self);
+            write_past(writer, self);
         }
-        writer.finish()
+        pieces.finish()
     }
 
     /// Decodes a state that [`Ordering::snapshot`] wrote. Shares no memory with the bytes.
@@ -108,9 +122,10 @@ impl Ordering {
             return Err(RestoreError::OtherGroup);
         }
         let mut ordering = Self { level, ..Self::new(self.view.clone()) };
+        let mut lasting = Lasting::split_off(&mut reader, level)?;
         let forgets = level >= Level::FORGETTING;
         for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {
-            let chain = read_chain(&mut reader, self)?;
+            let chain = read_chain(&mut reader, &mut lasting, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
         ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
@@ -119,15 +134,17 @@ impl Ordering {
         }
         reader.finish()?;
         // Enforces the canonical encoding. This also finds channels and votes that are out of order or repeated.
-        if ordering.snapshot() != snapshot {
+        let pieces = ordering.shared_snapshot().pieces;
+        if pieces.iter().try_fold(&snapshot[..], |rest, piece| rest.strip_prefix(&piece[..])) != Some(&[]) {
             return Err(RestoreError::Contradiction("its parts are not in their order"));
         }
         Ok(ordering)
     }
 }
 
-fn write_chain(writer: &mut Writer, chain: &Chain) {
-    writer.bytes(&chain.config_block);
+fn write_chain(pieces: &mut PieceWriter, chain: &Chain) {
+    pieces.config_block(&chain.config_block);
+    let writer = &mut pieces.fields;
     write_tip(writer, chain.opened_at);
     write_tip(writer, chain.tip);
     writer.u64(chain.last_config);
@@ -136,11 +153,8 @@ fn write_chain(writer: &mut Writer, chain: &Chain) {
         writer.bytes(envelope);
     }
     writer.raw(&chain.askers.bits().to_be_bytes());
-    writer.count(chain.ordered.iter().len());
-    for digest in chain.ordered.iter() {
-        writer.raw(digest);
-    }
-    writer.u8(u8::from(chain.is_moved));
+    pieces.ordered(chain.ordered.runs());
+    pieces.fields.u8(u8::from(chain.is_moved));
 }
 
 /// Writes the fields that [`Level::FORGETTING`] appends to the format of level 1.
@@ -182,9 +196,9 @@ fn read_tip(reader: &mut Reader) -> Result<Tip, CodecError> {
     Ok(Tip { number: reader.u64()?, header_hash: reader.array()? })
 }
 
-fn read_chain(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreError> {
+fn read_chain(reader: &mut Reader, lasting: &mut Lasting, before: &Ordering) -> Result<Chain, RestoreError> {
     let view = &before.view;
-    let mut chain = read_configured(reader, before)?;
+    let mut chain = read_configured(&lasting.config_block(reader)?, before)?;
     let config_number = chain.last_config;
     chain.opened_at = read_tip(reader)?;
     chain.tip = read_tip(reader)?;
@@ -200,7 +214,7 @@ fn read_chain(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreEr
     if view.is_any_correct(chain.askers) || chain.askers.iter().any(|replica| !view.has(replica)) {
         return Err(RestoreError::Contradiction("replicas ask for a cut that was made, or are no members"));
     }
-    chain.ordered = read_ordered(reader)?;
+    chain.ordered = lasting.ordered(reader)?.ok_or(RestoreError::Contradiction("an envelope was ordered twice"))?;
     chain.is_moved = read_flag(reader)?;
     let is_at_rest = !chain.cutter.is_open() && chain.ordered.iter().len() == 0;
     if chain.is_moved && !(is_at_rest && chain.last_config == chain.tip.number) {
@@ -209,14 +223,13 @@ fn read_chain(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreEr
     Ok(chain)
 }
 
-/// Reads the config block and returns a chain that holds only its configuration.
-fn read_configured(reader: &mut Reader, before: &Ordering) -> Result<Chain, RestoreError> {
-    let encoded = reader.bytes()?;
+/// A chain that holds only the configuration of this config block.
+fn read_configured(encoded: &Bytes, before: &Ordering) -> Result<Chain, RestoreError> {
     Ok(match before.chains.values().find(|known| known.config_block == encoded) {
         Some(known) => known.only_configured(),
         None => {
             let known = |envelope: &_| before.chains.values().find_map(|chain| chain.config.known_descendant(envelope));
-            Chain::open(&ConfigBlock::decode_known(Bytes::copy_from_slice(&encoded), known)?)
+            Chain::open(&ConfigBlock::decode_known(Bytes::copy_from_slice(encoded), known)?)
         }
     })
 }
@@ -236,16 +249,6 @@ fn read_cutter(reader: &mut Reader, chain: &Chain) -> Result<Cutter<Bytes>, Rest
         return Err(RestoreError::Contradiction("a cut is open that is complete"));
     }
     Ok(cutter)
-}
-
-fn read_ordered(reader: &mut Reader) -> Result<OrderedDigests, RestoreError> {
-    let mut ordered = OrderedDigests::default();
-    for _ in 0..read_count(reader, ORDERED_DIGESTS_MAX)? {
-        if !ordered.insert(reader.array()?) {
-            return Err(RestoreError::Contradiction("an envelope was ordered twice"));
-        }
-    }
-    Ok(ordered)
 }
 
 fn read_flag(reader: &mut Reader) -> Result<bool, RestoreError> {

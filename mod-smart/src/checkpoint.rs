@@ -4,9 +4,12 @@
 //! chunks. Its digest is the digest of its [`Manifest`], which lists the digests of the chunks. So a replica that holds
 //! a [`StableCheckpoint`] and a manifest can fetch each chunk from a different replica and verify it separately.
 
+mod chunked;
+
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+pub use self::chunked::{ChunkedState, Chunking, Snapshot};
 use crate::codec::{CodecError, Reader, Wire, Writer};
 use crate::id::{Digest, GroupId, InstanceId, ReplicaId};
 use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
@@ -122,16 +125,23 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of a state.
+    /// The manifest of a state that is cut as [`Chunking::Fixed`].
     ///
     /// # Errors
     /// The state is larger than [`STATE_CHUNKS_MAX`] chunks.
     pub fn of(state: &[u8]) -> Result<Self, CodecError> {
-        let chunks: Vec<Digest> = state.chunks(STATE_CHUNK_BYTES).map(digest_of_chunk).collect();
+        Self::new(state.len() as u64, state.chunks(STATE_CHUNK_BYTES).map(digest_of_chunk).collect())
+    }
+
+    /// The manifest of a state of this size whose chunks have these digests.
+    ///
+    /// # Errors
+    /// There are more than [`STATE_CHUNKS_MAX`] chunks.
+    pub fn new(bytes_total: u64, chunks: Vec<Digest>) -> Result<Self, CodecError> {
         if chunks.len() > STATE_CHUNKS_MAX {
             return Err(CodecError::Count(chunks.len() as u64));
         }
-        Ok(Self { bytes_total: state.len() as u64, chunks })
+        Ok(Self { bytes_total, chunks })
     }
 
     /// The digest that checkpoint votes carry.
@@ -146,10 +156,22 @@ impl Manifest {
         Digest(hash.finalize().into())
     }
 
+    /// The size of the state.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes_total
+    }
+
     /// How many chunks there are.
     #[must_use]
     pub fn chunks(&self) -> usize {
         self.chunks.len()
+    }
+
+    /// The digests of the chunks, in order.
+    #[must_use]
+    pub fn digests(&self) -> &[Digest] {
+        &self.chunks
     }
 
     /// The digest of the chunk with this number.
@@ -165,7 +187,7 @@ impl Manifest {
     }
 }
 
-/// The chunk of a state with this number.
+/// The chunk with this number of a state that is cut as [`Chunking::Fixed`].
 #[must_use]
 pub fn chunk(state: &Bytes, index: u32) -> Option<Bytes> {
     let start = (index as usize).checked_mul(STATE_CHUNK_BYTES)?;
@@ -193,5 +215,10 @@ pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
 }
 
 fn digest_of_chunk(chunk: &[u8]) -> Digest {
-    Digest(Sha256::new().chain_update(b"mod-smart chunk 1").chain_update(chunk).finalize().into())
+    digest_of_parts(&[chunk])
+}
+
+fn digest_of_parts(parts: &[impl AsRef<[u8]>]) -> Digest {
+    let hash = Sha256::new().chain_update(b"mod-smart chunk 1");
+    Digest(parts.iter().fold(hash, Sha256::chain_update).finalize().into())
 }

@@ -14,7 +14,7 @@ pub const BODIES_PER_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// The widest window of open instances (alpha) that can be configured: bounds what a STOPDATA carries.
 pub const INSTANCES_OPEN_MAX: usize = 32;
 
-/// Bytes of a chunk of a state; the last one may be shorter.
+/// Most bytes of a chunk of a state.
 pub const STATE_CHUNK_BYTES: usize = 256 << 10;
 
 /// Most chunks of a state: 4 GiB.

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use mod_smart::checkpoint::Snapshot;
 use mod_smart::{Answer, Decision, Digest, Event, Request, RequestId, Sealed, Tentative};
 use tokio::time::Instant;
 
@@ -26,6 +27,13 @@ pub trait Application: Send + 'static {
 
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;
+
+    /// The same bytes as pieces that may share memory with the state, which checkpoints use. If they are cut
+    /// [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory is not hashed or written
+    /// at each checkpoint. Equal states must then have equal pieces, also after [`Self::restore`].
+    fn shared_snapshot(&self) -> Snapshot {
+        self.snapshot().into()
+    }
 
     /// Replaces the state by a snapshot that a quorum has signed.
     ///

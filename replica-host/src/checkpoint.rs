@@ -5,6 +5,10 @@
 //! damaged, and a joining replica may be reading the older one. The newest stable state is kept too, however old: the
 //! journal was truncated for it, and the group may need a joining replica before a newer one can become stable.
 //!
+//! A state that is cut by piece takes unchanged chunks from older files, which stay as long as a kept state needs them.
+//! It shares no file with the state before it, so one damaged file never costs both of the newest two. The price is
+//! that each chunk is written twice.
+//!
 //! # What a loss of power leaves behind
 //!
 //! Our own state is saved once the application has flushed the data that it refers to (for example, the blocks of a
@@ -23,19 +27,21 @@
 //!    state of our own is saved, so this one is what recovery starts from.
 
 mod file;
+mod layout;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use mod_smart::checkpoint::{Manifest, StableCheckpoint, join_state, split_state};
-use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint, split_state};
+use mod_smart::codec::{Reader, Writer};
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 use mod_smart::{GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile, unknown_format};
 pub use file::Origin;
-use file::{Content, Defect, HEAD_BYTES, Kind, Unusable};
+use file::{Content, Defect, Kind, Unusable, Version};
+use layout::{Layout, TABLE_BYTES_MAX};
 
 /// The state of a replica after an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +54,23 @@ pub struct Checkpoint {
     pub application: Bytes,
 }
 
+/// A [`Checkpoint`] that shares its memory with the application.
+#[derive(Clone, Debug)]
+pub struct SharedCheckpoint {
+    /// The instance after which it was taken.
+    pub instance: InstanceId,
+    /// The session windows.
+    pub sessions: Bytes,
+    /// The state of the application.
+    pub application: Snapshot,
+}
+
+impl From<Checkpoint> for SharedCheckpoint {
+    fn from(Checkpoint { instance, sessions, application }: Checkpoint) -> Self {
+        Self { instance, sessions, application: application.into() }
+    }
+}
+
 /// The checkpoints of one ordering group. Any thread may use it; every method blocks.
 #[derive(Debug)]
 pub struct CheckpointStore {
@@ -56,6 +79,8 @@ pub struct CheckpointStore {
     /// Held while files are written and removed.
     changing: Mutex<()>,
     kept: Mutex<Retained>,
+    /// The last state, if it was cut by piece. It holds memory of its own only where the application has changed since.
+    hashed: Mutex<Option<ChunkedState>>,
 }
 
 /// What is on the disk and known to be good.
@@ -63,14 +88,22 @@ pub struct CheckpointStore {
 struct Retained {
     states: BTreeMap<InstanceId, StateFile>,
     certificates: BTreeMap<InstanceId, StableCheckpoint>,
+    /// Files in which a chunk could not be read. New states take nothing from them.
+    spoiled: BTreeSet<InstanceId>,
 }
 
 /// A state whose content was verified once.
 #[derive(Clone, Debug)]
 struct StateFile {
     file: Arc<dyn DiskFile>,
-    bytes: u64,
-    manifest: Arc<Manifest>,
+    layout: Arc<Layout>,
+}
+
+/// What a stored state is loaded for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loading {
+    Read,
+    Verify,
 }
 
 /// Why a checkpoint cannot be written or read.
@@ -147,7 +180,7 @@ impl CheckpointStore {
     /// # Errors
     /// The disk fails, or the checkpoints are another group's or a later release's. A damaged checkpoint is no error.
     pub fn open(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened), CheckpointError> {
-        let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default() };
+        let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default(), hashed: Mutex::default() };
         let mut opened = Opened::default();
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
             match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
@@ -156,9 +189,16 @@ impl CheckpointStore {
             }
         }
         for instance in store.on_disk(Kind::State)?.into_iter().rev() {
-            match store.classify(Kind::State, instance, store.load_state(instance))? {
+            if !store.kept().would_keep_older(instance) {
+                continue;
+            }
+            let loaded = match opened.newest {
+                None => store.load_newest(instance).map(|(state, found)| (state, Some(found))),
+                Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
+            };
+            match store.classify(Kind::State, instance, loaded)? {
                 Ok((state, found)) => {
-                    opened.newest.get_or_insert(found);
+                    opened.newest = opened.newest.or(found);
                     store.kept().states.insert(instance, state);
                 }
                 Err(damaged) if opened.newest.is_none() => opened.damaged.push(damaged),
@@ -169,7 +209,7 @@ impl CheckpointStore {
             let kept = store.kept();
             newest.stable = kept.base().or(kept.certificates.values().next_back()).cloned();
             let older = kept.states.range(..newest.checkpoint.instance);
-            newest.older = older.map(|(instance, state)| (*instance, (*state.manifest).clone())).collect();
+            newest.older = older.map(|(instance, state)| (*instance, state.layout.manifest.clone())).collect();
         }
         Ok((store, opened))
     }
@@ -179,10 +219,18 @@ impl CheckpointStore {
     /// # Errors
     /// The disk fails: then the older checkpoints still count, or this one does already. Or it is too large.
     pub fn save(&self, checkpoint: &Checkpoint) -> Result<Manifest, CheckpointError> {
-        let (state, manifest) = describe(checkpoint)?;
+        self.save_shared(&checkpoint.clone().into())
+    }
+
+    /// Like [`CheckpointStore::save`]. Of a state that is cut by piece, it hashes and writes what is new.
+    ///
+    /// # Errors
+    /// As for [`CheckpointStore::save`].
+    pub fn save_shared(&self, checkpoint: &SharedCheckpoint) -> Result<Manifest, CheckpointError> {
+        let state = self.cut(checkpoint)?;
         let _one_at_a_time = lock(&self.changing);
-        self.write_state((checkpoint.instance, Origin::Ours), &state, &manifest)?;
-        Ok(manifest)
+        self.write_state((checkpoint.instance, Origin::Ours), &state)?;
+        Ok(state.manifest().clone())
     }
 
     /// Notes durably that the journal that held this checkpoint's mark, if any did, is lost.
@@ -193,9 +241,16 @@ impl CheckpointStore {
         if found.origin == Origin::Others {
             return Ok(());
         }
-        let (state, manifest) = describe(&found.checkpoint)?;
+        let (disk, instance) = (&*self.disk, found.checkpoint.instance);
         let _one_at_a_time = lock(&self.changing);
-        self.write_state((found.checkpoint.instance, Origin::Others), &state, &manifest)
+        // The content is copied as it is, so its chunks stay in their places.
+        let stored = Kind::State.read(disk, self.group, instance, CONTENT_BYTES_MAX);
+        let Ok(Content { version, bytes, .. }) = self.classify(Kind::State, instance, stored)? else {
+            return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index: 0 });
+        };
+        let file = Kind::State.write(disk, self.group, (instance, Origin::Others), (version, &[bytes]))?;
+        self.kept().states.entry(instance).and_modify(|state| state.file = file);
+        Ok(self.forget_old()?)
     }
 
     /// Makes a transferred state durable, with its certificate.
@@ -203,13 +258,25 @@ impl CheckpointStore {
     /// # Errors
     /// As for [`CheckpointStore::save`]; or the certificate names another state.
     pub fn install(&self, stable: &StableCheckpoint, checkpoint: &Checkpoint) -> Result<(), CheckpointError> {
-        let (state, manifest) = describe(checkpoint)?;
-        if stable.instance() != checkpoint.instance || stable.digest() != manifest.digest() {
+        self.install_shared(stable, &checkpoint.clone().into())
+    }
+
+    /// Like [`CheckpointStore::install`]. The state must be cut as the replicas that signed it have cut it.
+    ///
+    /// # Errors
+    /// As for [`CheckpointStore::install`].
+    pub fn install_shared(
+        &self,
+        stable: &StableCheckpoint,
+        checkpoint: &SharedCheckpoint,
+    ) -> Result<(), CheckpointError> {
+        let state = self.cut(checkpoint)?;
+        if stable.instance() != checkpoint.instance || stable.digest() != state.manifest().digest() {
             return Err(CheckpointError::OtherState(checkpoint.instance));
         }
         let _one_at_a_time = lock(&self.changing);
         self.write_certificate(stable)?;
-        self.write_state((checkpoint.instance, Origin::Others), &state, &manifest)
+        self.write_state((checkpoint.instance, Origin::Others), &state)
     }
 
     /// Keeps the certificate of a checkpoint that became stable, whether its state is here already or not.
@@ -228,16 +295,20 @@ impl CheckpointStore {
     /// The disk fails, or the chunk is not what was written.
     pub fn read_chunk(&self, instance: InstanceId, index: u32) -> Result<Option<Bytes>, CheckpointError> {
         let Some(state) = self.kept().states.get(&instance).cloned() else { return Ok(None) };
-        let start = u64::from(index) * STATE_CHUNK_BYTES as u64;
-        if start >= state.bytes {
+        let Some(&place) = state.layout.places.get(index as usize) else { return Ok(None) };
+        let file = if place.file == instance { Some(state.file) } else { file::open_chunks(&*self.disk, place.file)? };
+        let read = file.map_or(Ok(None), |file| read_verified(&*file, &state.layout, index));
+        if let Ok(Some(chunk)) = read {
+            return Ok(Some(chunk.into()));
+        }
+        let mut kept = self.kept();
+        // Its files may have been removed meanwhile.
+        if !kept.states.contains_key(&instance) {
             return Ok(None);
         }
-        let mut chunk = vec![0; (state.bytes - start).min(STATE_CHUNK_BYTES as u64) as usize];
-        state.file.read_at(HEAD_BYTES as u64 + start, &mut chunk)?;
-        if !state.manifest.has(index, &chunk) {
-            return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index });
-        }
-        Ok(Some(chunk.into()))
+        kept.spoiled.insert(place.file);
+        read?;
+        Err(CheckpointError::Damaged { file: Kind::State.name(place.file), index })
     }
 
     /// Instances of the states that are known to be good, oldest first.
@@ -252,24 +323,52 @@ impl CheckpointStore {
         self.kept().certificates.last_key_value().map(|(instance, _)| *instance)
     }
 
-    fn write_state(
-        &self,
-        (instance, origin): (InstanceId, Origin),
-        state: &[u8],
-        manifest: &Manifest,
-    ) -> Result<(), CheckpointError> {
-        let file = Kind::State.write(&*self.disk, self.group, (instance, origin), state)?;
-        let manifest = Arc::new(manifest.clone());
-        let state = StateFile { file, bytes: state.len() as u64, manifest };
-        self.kept().states.insert(instance, state);
+    fn cut(&self, checkpoint: &SharedCheckpoint) -> Result<ChunkedState, CheckpointError> {
+        let (SharedCheckpoint { sessions, application, .. }, mut hashed) = (checkpoint, lock(&self.hashed));
+        let state = ChunkedState::new(sessions, application, hashed.as_ref())
+            .map_err(|_| CheckpointError::TooLarge { bytes: sessions.len() + application.bytes() })?;
+        *hashed = (state.chunking() == Chunking::ByPiece).then(|| state.clone());
+        Ok(state)
+    }
+
+    fn write_state(&self, about: (InstanceId, Origin), state: &ChunkedState) -> Result<(), CheckpointError> {
+        let (instance, _) = about;
+        // A newer state is durable and needs the file of this name as it is.
+        if self.kept().states.iter().any(|(at, newer)| *at > instance && newer.layout.files.contains_key(&instance)) {
+            return Ok(());
+        }
+        let (version, (layout, content)) = match state.chunking() {
+            Chunking::ByPiece => (Version::Listed, self.lay_out(instance, state)?),
+            Chunking::Fixed => {
+                let content = state.chunks().concat();
+                let layout = Layout::whole(instance, content.iter().map(Bytes::len).sum(), state.manifest().clone());
+                (Version::Whole, (layout, content))
+            }
+        };
+        let file = Kind::State.write(&*self.disk, self.group, about, (version, &content))?;
+        self.kept().states.insert(instance, StateFile { file, layout: Arc::new(layout) });
         Ok(self.forget_old()?)
+    }
+
+    /// Takes chunks from the last state but one, and no file that the last one uses.
+    fn lay_out(&self, instance: InstanceId, state: &ChunkedState) -> Result<(Layout, Vec<Bytes>), CheckpointError> {
+        let present = self.on_disk(Kind::State)?;
+        let kept = self.kept();
+        let mut before = kept.states.range(..instance).rev().map(|(_, state)| &*state.layout);
+        let (last, donor) = (before.next(), before.next());
+        let is_usable = |file| {
+            present.binary_search(&file).is_ok()
+                && !kept.spoiled.contains(&file)
+                && last.is_none_or(|last| !last.files.contains_key(&file))
+        };
+        Ok(Layout::listed(instance, state, donor, is_usable))
     }
 
     fn write_certificate(&self, stable: &StableCheckpoint) -> Result<(), DiskError> {
         let mut writer = Writer::with_capacity(512);
         stable.encode(&mut writer);
         let about = (stable.instance(), Origin::Others);
-        Kind::Certificate.write(&*self.disk, self.group, about, &writer.finish())?;
+        Kind::Certificate.write(&*self.disk, self.group, about, (Version::Whole, &[writer.finish()]))?;
         self.kept().certificates.insert(stable.instance(), stable.clone());
         Ok(())
     }
@@ -278,6 +377,8 @@ impl CheckpointStore {
     fn forget_old(&self) -> Result<(), DiskError> {
         let mut kept = self.kept();
         kept.forget_old();
+        let needed: BTreeSet<_> = kept.states.values().flat_map(|state| state.layout.files.keys().copied()).collect();
+        kept.spoiled.retain(|file| needed.contains(file));
         let (states, certificates): (Vec<_>, Vec<_>) =
             (kept.states.keys().copied().collect(), kept.certificates.keys().copied().collect());
         drop(kept);
@@ -286,7 +387,7 @@ impl CheckpointStore {
             instances.contains(&at) || newest.is_none_or(|newest| at > newest)
         };
         for file in self.disk.list()? {
-            let state = Kind::State.parse(&file).is_some_and(|at| !is_kept(&states, at));
+            let state = Kind::State.parse(&file).is_some_and(|at| !is_kept(&states, at) && !needed.contains(&at));
             let certificate = Kind::Certificate.parse(&file).is_some_and(|at| !certificates.contains(&at));
             if file::is_left_behind(&file) || state || certificate {
                 self.disk.remove(&file)?;
@@ -301,19 +402,40 @@ impl CheckpointStore {
         Ok(instances)
     }
 
-    fn load_state(&self, instance: InstanceId) -> Result<(StateFile, Found), Unusable> {
-        let Content { file, origin, bytes } = Kind::State.read(&*self.disk, self.group, instance, BYTES_MAX)?;
-        let manifest = Manifest::of(&bytes)?;
-        let kept = self.kept();
-        let certificate = kept.certificates.get(&instance);
-        if certificate.is_some_and(|stable| stable.digest() != manifest.digest()) {
+    /// Verifies a state. With [`Loading::Verify`] its bytes may be left out.
+    fn load_state(&self, instance: InstanceId, loading: Loading) -> Result<(StateFile, Origin, Bytes), Unusable> {
+        let Content { file, version, origin, bytes } =
+            Kind::State.read(&*self.disk, self.group, instance, CONTENT_BYTES_MAX)?;
+        let (layout, bytes) = match version {
+            Version::Whole => (Layout::whole(instance, bytes.len(), Manifest::of(&bytes)?), bytes),
+            Version::Listed => {
+                let mut layout = Layout::decode(instance, bytes)?;
+                layout.files.insert(instance, file.len()?);
+                let mut state = Vec::new();
+                for (index, place) in (0..).zip(&layout.places) {
+                    let defect = || Defect::Chunk { index, file: place.file };
+                    let holder = file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?;
+                    layout.files.insert(place.file, holder.len()?);
+                    let chunk = read_verified(&*holder, &layout, index)?.ok_or_else(defect)?;
+                    if loading == Loading::Read {
+                        // Only after a chunk has verified, and once: growing would hold a large state twice.
+                        state.reserve_exact(layout.manifest.bytes() as usize - state.len());
+                        state.extend_from_slice(&chunk);
+                    }
+                }
+                (layout, state.into())
+            }
+        };
+        if self.kept().certificates.get(&instance).is_some_and(|stable| stable.digest() != layout.manifest.digest()) {
             return Err(Defect::NotTheQuorums.into());
         }
-        drop(kept);
-        let length = bytes.len() as u64;
+        Ok((StateFile { file, layout: Arc::new(layout) }, origin, bytes))
+    }
+
+    fn load_newest(&self, instance: InstanceId) -> Result<(StateFile, Found), Unusable> {
+        let (state, origin, bytes) = self.load_state(instance, Loading::Read)?;
         let (sessions, application) = split_state(bytes)?;
-        let state = StateFile { file, bytes: length, manifest: Arc::new(manifest.clone()) };
-        let checkpoint = Checkpoint { instance, sessions, application };
+        let (checkpoint, manifest) = (Checkpoint { instance, sessions, application }, state.layout.manifest.clone());
         Ok((state, Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }))
     }
 
@@ -354,8 +476,14 @@ impl Retained {
     /// The certificate of the newest state that is a quorum's.
     fn base(&self) -> Option<&StableCheckpoint> {
         self.states.iter().rev().find_map(|(instance, state)| {
-            self.certificates.get(instance).filter(|stable| stable.digest() == state.manifest.digest())
+            self.certificates.get(instance).filter(|stable| stable.digest() == state.layout.manifest.digest())
         })
+    }
+
+    /// Whether a state that is older than all of these would be kept. If not, its file is at most a source of chunks.
+    fn would_keep_older(&self, instance: InstanceId) -> bool {
+        let may_be_base = self.states.len() < UNSTABLE_KEPT || self.certificates.contains_key(&instance);
+        self.states.len() < KEPT || may_be_base && self.base().is_none()
     }
 
     /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
@@ -373,12 +501,15 @@ impl Retained {
     }
 }
 
-/// The bytes of a state, and its manifest.
-fn describe(checkpoint: &Checkpoint) -> Result<(Bytes, Manifest), CheckpointError> {
-    let bytes = checkpoint.sessions.len() + checkpoint.application.len();
-    let state = join_state(&checkpoint.sessions, &checkpoint.application);
-    let manifest = Manifest::of(&state).map_err(|_: CodecError| CheckpointError::TooLarge { bytes })?;
-    Ok((state, manifest))
+/// Reads a chunk of a layout from the file that holds it; none if the file is too short or holds other bytes.
+fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
+    let place = layout.places[index as usize];
+    if place.offset.saturating_add(place.bytes.into()) > file.len()? {
+        return Ok(None);
+    }
+    let mut chunk = vec![0; place.bytes as usize];
+    file.read_at(place.offset, &mut chunk)?;
+    Ok(layout.manifest.has(index, &chunk).then_some(chunk))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -394,6 +525,8 @@ const UNSTABLE_KEPT: usize = KEPT + 2;
 
 /// Most bytes of a state: what a manifest can describe.
 pub const BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64;
+
+const CONTENT_BYTES_MAX: u64 = BYTES_MAX + TABLE_BYTES_MAX;
 
 /// Most bytes of a certificate: a signature of every replica, and room.
 const CERTIFICATE_BYTES_MAX: u64 = 64 << 10;

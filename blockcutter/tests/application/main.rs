@@ -12,6 +12,7 @@ mod keys;
 mod levels;
 mod opening;
 mod ordering;
+mod pieces;
 mod real_chain;
 mod replication;
 mod succession;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use blockcutter::CutBlock;
 use bytes::Bytes;
 use mod_smart::{Answer, Digest, RequestId, StableCheckpoint, Time};
-use replica_host::checkpoint::Checkpoint;
+use replica_host::checkpoint::{Checkpoint, SharedCheckpoint};
 
 use super::actor::{BlockPush, Outgoing};
 
@@ -67,7 +67,7 @@ pub(crate) enum Relief {
 /// A checkpoint on its way to the disk.
 #[derive(Debug)]
 pub(crate) struct Saving {
-    pub checkpoint: Checkpoint,
+    pub checkpoint: SharedCheckpoint,
 }
 
 /// A state that was taken over from others.

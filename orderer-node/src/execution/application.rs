@@ -9,6 +9,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;
+use mod_smart::checkpoint::Snapshot;
 use mod_smart::{Decision, Epoch, Event, Regency, ReplicaId, Tentative};
 use replica_host::replica::clock::Clock;
 use replica_host::stages::Stage;
@@ -288,6 +289,12 @@ impl Application {
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
         self.ordering.snapshot()
+    }
+
+    /// The same as pieces that share memory with the state.
+    #[must_use]
+    pub fn shared_snapshot(&self) -> Snapshot {
+        self.ordering.shared_snapshot()
     }
 
     /// The channels, and the height that the ledger of each must reach before the state may stand in for the decisions

@@ -6,6 +6,7 @@ use blockcutter::command::{self, Command};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use futures::future::BoxFuture;
+use mod_smart::checkpoint::Snapshot;
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
 use replica_host::mesh::MeshHandle;
 use replica_host::replica::task::ReplicaStatus;
@@ -68,6 +69,10 @@ impl replica_host::Application for OrderingService {
 
     fn snapshot(&self) -> Bytes {
         self.application.snapshot()
+    }
+
+    fn shared_snapshot(&self) -> Snapshot {
+        self.application.shared_snapshot()
     }
 
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {

@@ -5,9 +5,11 @@
 //! certificate: magic 8 | version u32 | group 32 | instance u64 | origin u32 | length u64 | certificate | checksum u32
 //! ```
 //!
-//! `state` is that of [`mod_smart::checkpoint::join_state`]. The checksum (CRC-32C) covers everything before it. A file
-//! is written under a temporary name, synced, renamed, and its name synced: it has its name only when it is whole.
+//! In version 2 `state` is that of [`mod_smart::checkpoint::join_state`]. In version 3 it is a list of chunks, followed
+//! by those that no older file holds (`layout.rs`). The checksum (CRC-32C) covers everything before it. A file is
+//! written under a temporary name, synced, renamed, and its name synced: it has its name only when it is whole.
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,6 +25,13 @@ pub(super) enum Kind {
     Certificate,
 }
 
+/// The format version of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    Whole = 2,
+    Listed = 3,
+}
+
 /// Where a state comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -35,6 +44,7 @@ pub enum Origin {
 /// A file and its content.
 pub(super) struct Content {
     pub(super) file: Arc<dyn DiskFile>,
+    pub(super) version: Version,
     pub(super) origin: Origin,
     pub(super) bytes: Bytes,
 }
@@ -54,6 +64,8 @@ pub(super) enum Defect {
     Name(InstanceId),
     #[error("it is not the state that a quorum signed")]
     NotTheQuorums,
+    #[error("its chunk {index}, which the checkpoint after instance {file} wrote, is damaged or missing")]
+    Chunk { index: u32, file: InstanceId },
 }
 
 /// Why a file is not used.
@@ -119,22 +131,28 @@ impl Kind {
         disk: &dyn Disk,
         group: GroupId,
         (instance, origin): (InstanceId, Origin),
-        content: &[u8],
+        (version, content): (Version, &[Bytes]),
     ) -> Result<Arc<dyn DiskFile>, DiskError> {
+        let parts: Vec<&[u8]> = content.iter().map(|part| &part[..]).collect();
+        let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len() as u64).sum::<u64>();
         let mut head = Vec::with_capacity(HEAD_BYTES);
         head.extend_from_slice(self.magic());
-        head.extend_from_slice(&VERSION.to_be_bytes());
+        head.extend_from_slice(&(version as u32).to_be_bytes());
         head.extend_from_slice(&group.0);
         head.extend_from_slice(&instance.0.to_be_bytes());
         head.extend_from_slice(&(origin as u32).to_be_bytes());
-        head.extend_from_slice(&(content.len() as u64).to_be_bytes());
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), content).to_be_bytes();
+        head.extend_from_slice(&size(&parts).to_be_bytes());
+        let checksum = parts.iter().fold(crc32c::crc32c(&head), |sum, part| crc32c::crc32c_append(sum, part));
         let (name, temporary) = (self.name(instance), format!("{}{TEMPORARY}", self.name(instance)));
         disk.remove(&temporary)?;
         let file = disk.create(&temporary)?;
         file.write_at(0, &head)?;
-        file.write_at(HEAD_BYTES as u64, content)?;
-        file.write_at((HEAD_BYTES + content.len()) as u64, &checksum)?;
+        let mut end = HEAD_BYTES as u64;
+        for parts in parts.chunks(PARTS_MAX) {
+            file.write_parts_at(end, parts)?;
+            end += size(parts);
+        }
+        file.write_at(end, &checksum.to_be_bytes())?;
         file.sync()?;
         disk.rename(&temporary, &name)?;
         disk.sync_names()?;
@@ -166,11 +184,12 @@ impl Kind {
             return Err(Defect::Checksum.into());
         }
         // Checked after the checksum, so that a flipped bit is not taken for a later release.
-        match reader.u32()? {
-            VERSION => {}
+        let version = match reader.u32()? {
+            VERSION => Version::Whole,
+            version if version == Version::Listed as u32 && self == Self::State => Version::Listed,
             version @ ..VERSION => return Err(Defect::Version(version).into()),
             version => return Err(Unusable::Unknown(format!("version {version}"))),
-        }
+        };
         let (found, named) = (GroupId(reader.array()?), InstanceId(reader.u64()?));
         if found != group {
             return Err(Unusable::OtherGroup(found));
@@ -186,7 +205,15 @@ impl Kind {
         if reader.u64()? != reader.left() as u64 {
             return Err(Defect::Size(bytes).into());
         }
-        Ok(Content { file, origin, bytes: body.slice(HEAD_BYTES..) })
+        Ok(Content { file, version, origin, bytes: body.slice(HEAD_BYTES..) })
+    }
+}
+
+/// Opens the file of the state after this instance, to read chunks from it; none if it is missing.
+pub(super) fn open_chunks(disk: &dyn Disk, instance: InstanceId) -> Result<Option<Arc<dyn DiskFile>>, DiskError> {
+    match disk.open(&Kind::State.name(instance)) {
+        Err(error) if error.source.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
     }
 }
 
@@ -199,6 +226,9 @@ pub(super) fn is_left_behind(file: &str) -> bool {
 /// Where the content begins.
 pub(super) const HEAD_BYTES: usize = 8 + 4 + 32 + 8 + 4 + 8;
 
-const OVERHEAD_BYTES: u64 = HEAD_BYTES as u64 + 4;
-const VERSION: u32 = 2;
+pub(super) const OVERHEAD_BYTES: u64 = HEAD_BYTES as u64 + 4;
+const VERSION: u32 = Version::Whole as u32;
 const TEMPORARY: &str = ".new";
+
+/// Most parts of one write: `IOV_MAX` of Linux and macOS.
+const PARTS_MAX: usize = 1024;

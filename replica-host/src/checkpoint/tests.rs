@@ -1,7 +1,12 @@
 //! Tests of checkpoints on a disk that loses, fails or corrupts writes.
 
+mod pieces;
+
 use std::io;
 
+use mod_smart::checkpoint::join_state;
+
+use super::file::HEAD_BYTES;
 use super::*;
 use crate::disk::{MemDisk, Unsynced};
 
@@ -25,11 +30,15 @@ fn manifest(checkpoint: &Checkpoint) -> Manifest {
     Manifest::of(&join_state(&checkpoint.sessions, &checkpoint.application)).unwrap()
 }
 
-/// Certificates can be collected by the protocol core only, so it is written as its bytes.
 fn certificate(checkpoint: &Checkpoint) -> StableCheckpoint {
+    certificate_of(checkpoint.instance, &manifest(checkpoint))
+}
+
+/// Certificates can be collected by the protocol core only, so it is written as its bytes.
+fn certificate_of(instance: InstanceId, manifest: &Manifest) -> StableCheckpoint {
     let mut writer = Writer::default();
-    writer.u64(checkpoint.instance.0);
-    writer.raw(&manifest(checkpoint).digest().0);
+    writer.u64(instance.0);
+    writer.raw(&manifest.digest().0);
     writer.count(3);
     for voter in 0..3 {
         writer.u16(voter);

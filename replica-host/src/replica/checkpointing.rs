@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use mod_smart::checkpoint::Chunking;
 use mod_smart::{Event, InstanceId, StableCheckpoint};
 use tokio::sync::mpsc;
 
 use crate::application::Application;
-use crate::checkpoint::{Checkpoint, CheckpointStore};
+use crate::checkpoint::{CheckpointStore, SharedCheckpoint};
 use crate::fault::{Faults, HostFault};
 use crate::journal::Truncator;
 
@@ -26,7 +27,7 @@ pub(crate) struct Checkpointing<F> {
 
 /// A checkpoint that is taken and not yet saved.
 pub(super) struct PendingCheckpoint<F> {
-    pub checkpoint: Checkpoint,
+    pub checkpoint: SharedCheckpoint,
     /// See [`Application::flush`].
     flushed: BoxFuture<'static, Result<(), F>>,
 }
@@ -34,7 +35,7 @@ pub(super) struct PendingCheckpoint<F> {
 impl<F> PendingCheckpoint<F> {
     /// Takes a snapshot of the application now, in its place in the order.
     pub(super) fn now(instance: InstanceId, sessions: Bytes, application: &impl Application<Fault = F>) -> Self {
-        let checkpoint = Checkpoint { instance, sessions, application: application.snapshot() };
+        let checkpoint = SharedCheckpoint { instance, sessions, application: application.shared_snapshot() };
         Self { checkpoint, flushed: application.flush() }
     }
 }
@@ -72,7 +73,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
             if let Err(fault) = flushed {
                 return faults.report(fault);
             }
-            if let Some(manifest) = blocking(move || Ok(store.save(&checkpoint)?), &faults).await {
+            if let Some(manifest) = blocking(move || Ok(store.save_shared(&checkpoint)?), &faults).await {
                 tracing::debug!(%instance, "a checkpoint is durable");
                 drop(saving);
                 drop(own.send(Event::CheckpointTaken { instance, manifest }).await);
@@ -115,10 +116,13 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     ) -> Result<(), F> {
         let instance = stable.instance();
         application.restore(snapshot.clone())?;
-        let checkpoint = Checkpoint { instance, sessions, application: snapshot };
+        // Only the application knows where its pieces begin.
+        let pieces = Some(application.shared_snapshot()).filter(|own| own.chunking == Chunking::ByPiece);
+        let checkpoint =
+            SharedCheckpoint { instance, sessions, application: pieces.unwrap_or_else(|| snapshot.into()) };
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
         tokio::spawn(async move {
-            if blocking(move || Ok(store.install(&stable, &checkpoint)?), &faults).await.is_some() {
+            if blocking(move || Ok(store.install_shared(&stable, &checkpoint)?), &faults).await.is_some() {
                 tracing::info!(%instance, "state transfer: done, this replica goes on from the state of the others");
                 drop(own.send(Event::StateInstalled(instance)).await);
             }

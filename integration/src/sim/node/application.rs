@@ -8,6 +8,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;
+use mod_smart::checkpoint::{Chunking, Snapshot};
 use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative, Time};
 
 use crate::sim::channel::genesis::channel;
@@ -46,16 +47,14 @@ impl Application {
         Ok(Self::new(ordering, Vec::new(), padding, now))
     }
 
-    pub fn snapshot(&self) -> Bytes {
-        let state = self.ordering.snapshot();
-        if self.padding == 0 {
-            return state;
-        }
-        // Differs from checkpoint to checkpoint, as a real state does.
-        let height = self.tip() as u8;
-        let mut padded = vec![height; self.padding];
-        padded.extend_from_slice(&state);
-        padded.into()
+    pub fn snapshot(&self) -> Snapshot {
+        let mut snapshot = self.ordering.shared_snapshot();
+        // The padding differs from checkpoint to checkpoint, as a real state does. Where chunks can be taken from older
+        // files, most of it stays.
+        let lasting = if snapshot.chunking == Chunking::ByPiece { self.padding / 4 * 3 } else { 0 };
+        let padding = [vec![0xff; lasting], vec![self.tip() as u8; self.padding - lasting]];
+        snapshot.pieces.splice(..0, padding.map(Bytes::from));
+        snapshot
     }
 
     /// The rules by which bodies are validated.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::checkpoint::Manifest;
 use mod_smart::{Event, InstanceId, ReplicaId, StableCheckpoint};
-use replica_host::checkpoint::Checkpoint;
+use replica_host::checkpoint::SharedCheckpoint;
 
 use super::End;
 use super::lifecycle::TICK;
@@ -17,10 +17,10 @@ impl World {
     /// Takes the state in its place in the order, to be written later. While one is being written the next is skipped.
     pub fn take_checkpoint(&mut self, place: Place, instance: InstanceId, sessions: Bytes) {
         let Some(process) = self.nodes[place].process.as_ref().filter(|process| !process.is_saving) else { return };
-        self.save_later(place, Checkpoint { instance, sessions, application: process.application.snapshot() });
+        self.save_later(place, SharedCheckpoint { instance, sessions, application: process.application.snapshot() });
     }
 
-    pub(super) fn save_later(&mut self, place: Place, checkpoint: Checkpoint) {
+    pub(super) fn save_later(&mut self, place: Place, checkpoint: SharedCheckpoint) {
         let Some(process) = &mut self.nodes[place].process else { return };
         process.is_saving = true;
         let saving = Saving { checkpoint };
@@ -55,7 +55,7 @@ impl World {
         let (Some(process), me) = (&mut node.process, node.me) else { return };
         process.is_saving = false;
         let instance = saving.checkpoint.instance;
-        match process.store.save(&saving.checkpoint) {
+        match process.store.save_shared(&saving.checkpoint) {
             Ok(manifest) => {
                 self.counts.checkpoints += 1;
                 self.observe_state(place, me, &manifest, instance);
@@ -110,9 +110,13 @@ impl World {
         let Installing { stable, checkpoint } = installing;
         let instance = stable.instance();
         let restored = self.restored_application(&checkpoint.application);
+        let mut checkpoint = SharedCheckpoint::from(checkpoint);
+        if let Ok(application) = &restored {
+            checkpoint.application = application.snapshot();
+        }
         let node = &mut self.nodes[place];
         let (Some(process), me) = (&mut node.process, node.me) else { return };
-        if let Err(error) = process.store.install(&stable, &checkpoint) {
+        if let Err(error) = process.store.install_shared(&stable, &checkpoint) {
             self.trace.say(self.now, || format!("{place} cannot install a state: {error}"));
             self.end(place, End::Killed);
             return;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Decision, Recovered, Replica};
-use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found};
+use replica_host::checkpoint::{CheckpointStore, Found, SharedCheckpoint};
 use replica_host::disk::Disk;
 use replica_host::journal::{Journal, Replay};
 use replica_host::replica::actions::LastDecision;
@@ -26,7 +26,7 @@ struct Replayed {
     application: Application,
     votes: OwnVotes,
     /// The newest checkpoint that the replay passed.
-    passed: Option<Checkpoint>,
+    passed: Option<SharedCheckpoint>,
 }
 
 impl World {
@@ -131,7 +131,7 @@ impl World {
                     Action::Deliver(decision) => self.deliver_again(place, &mut state.application, &decision)?,
                     Action::TakeCheckpoint { instance, sessions } => {
                         let application = state.application.snapshot();
-                        state.passed = Some(Checkpoint { instance, sessions, application });
+                        state.passed = Some(SharedCheckpoint { instance, sessions, application });
                     }
                     _ => {}
                 }

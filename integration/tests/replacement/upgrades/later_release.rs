@@ -35,7 +35,10 @@ const CHANGES: [(&str, Change); 9] = [
         append_decision(file, command::encode(&[RaiseLevel { level: Level(9), consents: Vec::new() }]))
     }),
     ("blocks-", append_ledger_record),
-    ("checkpoint-", next_version),
+    ("checkpoint-", |file| {
+        file[11] = 3;
+        next_version(file);
+    }),
     ("stable-", next_version),
     ("blocks-", |file| {
         let records = file.split_off(36);

@@ -81,12 +81,16 @@ impl Incoming {
         self.chunks.len() == self.manifest.chunks()
     }
 
-    /// Reuses the chunks of an earlier download that this state shares.
+    /// Reuses the chunks of an earlier download that this state shares, wherever they stand in it.
     pub(super) fn reuse(&mut self, earlier: Option<Self>) {
         let Some(earlier) = earlier else { return };
-        for (index, chunk) in earlier.chunks {
-            if self.manifest.chunk(index) == earlier.manifest.chunk(index) && self.missing.remove(&index) {
-                self.chunks.insert(index, chunk);
+        let by_digest = |(index, chunk)| Some((earlier.manifest.chunk(index)?, chunk));
+        let fetched: BTreeMap<_, _> = earlier.chunks.into_iter().filter_map(by_digest).collect();
+        for (index, digest) in (0..).zip(self.manifest.digests()) {
+            if let Some(chunk) = fetched.get(digest)
+                && self.missing.remove(&index)
+            {
+                self.chunks.insert(index, chunk.clone());
             }
         }
     }

@@ -1,0 +1,106 @@
+//! Where the large and lasting parts of a snapshot stand: config blocks and runs of digests.
+//!
+//! Below [`Level::COMPACT`] they stand among the other fields. From there on they follow all fields, each as a piece
+//! that begins a chunk. The fields change with every checkpoint; the lasting parts keep their chunks and digests.
+
+use bytes::Bytes;
+use mod_smart::checkpoint::{Chunking, Snapshot};
+use mod_smart::codec::{CodecError, Reader, Writer};
+
+use crate::level::Level;
+use crate::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS, RUN_DIGESTS_MIN};
+use crate::ordered::{EnvelopeDigest, OrderedDigests, Runs};
+
+/// Writes a snapshot without copying its lasting parts.
+pub(super) struct PieceWriter {
+    pub(super) fields: Writer,
+    pieces: Vec<Bytes>,
+    is_compact: bool,
+}
+
+impl PieceWriter {
+    pub(super) fn new(level: Level) -> Self {
+        Self { fields: Writer::default(), pieces: Vec::new(), is_compact: level >= Level::COMPACT }
+    }
+
+    pub(super) fn config_block(&mut self, block: &Bytes) {
+        self.fields.count(block.len());
+        self.lasting(block.clone());
+    }
+
+    /// The compact format keeps the evicted digests of the first page, so that the page does not change.
+    pub(super) fn ordered(&mut self, runs: &Runs) {
+        if self.is_compact {
+            self.fields.count(runs.stored());
+            runs.sealed().for_each(|run| self.lasting(run.clone()));
+        } else {
+            self.fields.count(runs.len());
+            runs.sealed_live().for_each(|run| self.lasting(run));
+        }
+        self.fields.raw(runs.loose());
+    }
+
+    pub(super) fn finish(mut self) -> Snapshot {
+        if !self.is_compact {
+            self.pieces.push(self.fields.finish());
+            return Snapshot { pieces: self.pieces, chunking: Chunking::Fixed };
+        }
+        self.pieces.insert(0, self.fields.finish());
+        Snapshot { pieces: self.pieces, chunking: Chunking::ByPiece }
+    }
+
+    fn lasting(&mut self, part: Bytes) {
+        if !self.is_compact {
+            self.pieces.push(std::mem::take(&mut self.fields).finish());
+        }
+        self.pieces.push(part);
+    }
+}
+
+/// The lasting parts that are still to be read; none if they stand among the fields.
+pub(super) struct Lasting(Option<Bytes>);
+
+impl Lasting {
+    /// Reads their size, and takes them off the end of the reader.
+    pub(super) fn split_off(reader: &mut Reader, level: Level) -> Result<Self, CodecError> {
+        if level < Level::COMPACT {
+            return Ok(Self(None));
+        }
+        let (bytes, mut rest) = (reader.u64()?, reader.rest());
+        let fields = (rest.len() as u64).checked_sub(bytes).ok_or(CodecError::Truncated)?;
+        *reader = Reader::new(rest.split_to(fields as usize));
+        Ok(Self(Some(rest)))
+    }
+
+    pub(super) fn config_block(&mut self, reader: &mut Reader) -> Result<Bytes, CodecError> {
+        match &mut self.0 {
+            Some(lasting) => take(lasting, reader.u32()? as usize),
+            None => reader.bytes(),
+        }
+    }
+
+    /// Reads a de-duplication memory; none if it holds a digest twice.
+    pub(super) fn ordered(&mut self, reader: &mut Reader) -> Result<Option<OrderedDigests>, CodecError> {
+        let stored = reader.u32()? as usize;
+        if stored > ORDERED_DIGESTS_MAX + if self.0.is_some() { PAGE_DIGESTS - 1 } else { 0 } {
+            return Err(CodecError::Count(stored as u64));
+        }
+        let sealed = match &mut self.0 {
+            Some(lasting) => take(lasting, (stored - stored % RUN_DIGESTS_MIN) * size_of::<EnvelopeDigest>())?,
+            None => Bytes::new(),
+        };
+        let (sealed, _) = sealed.as_chunks();
+        let (evicted, live) = sealed.split_at(stored.saturating_sub(ORDERED_DIGESTS_MAX));
+        let mut ordered = OrderedDigests::after(evicted);
+        for digest in live.iter().copied().map(Ok).chain((sealed.len()..stored).map(|_| reader.array())) {
+            if !ordered.insert(digest?) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(ordered))
+    }
+}
+
+fn take(lasting: &mut Bytes, bytes: usize) -> Result<Bytes, CodecError> {
+    if bytes > lasting.len() { Err(CodecError::Truncated) } else { Ok(lasting.split_to(bytes)) }
+}

@@ -1,0 +1,95 @@
+//! Snapshots of full de-duplication memories: their bytes on each level, and what a checkpoint costs at level 3.
+
+use std::ops::Range;
+
+use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use blockcutter::{Command, Level, Ordering, SkipReason};
+use bytes::Bytes;
+use mod_smart::Manifest;
+use mod_smart::checkpoint::ChunkedState;
+use sha2::{Digest as _, Sha256};
+
+use crate::world::{Genesis, bftch, envelope, opened, order, order_envelopes, replica, skips};
+
+const FULL: u64 = ORDERED_DIGESTS_MAX as u64;
+
+fn send(ordering: &mut Ordering, numbers: Range<u64>) {
+    for numbers in numbers.collect::<Vec<_>>().chunks(1000) {
+        assert_eq!(skips(&order_envelopes(ordering, numbers.iter().copied().map(envelope).collect())), []);
+    }
+}
+
+fn raise(ordering: &mut Ordering, level: Level) {
+    order(ordering, replica(0), Command::RaiseLevel { level, consents: Vec::new() });
+}
+
+fn restored(ordering: &Ordering) -> Ordering {
+    ordering.successor(ordering.snapshot()).unwrap()
+}
+
+fn chunked(ordering: &Ordering) -> ChunkedState {
+    ChunkedState::new(&Bytes::new(), &ordering.shared_snapshot(), None).unwrap()
+}
+
+fn manifest(ordering: &Ordering) -> Manifest {
+    chunked(ordering).manifest().clone()
+}
+
+#[test]
+fn a_full_memory_has_one_digest_at_level_3_whenever_a_member_was_restored() {
+    let mut running = opened(&Genesis::free().block());
+    send(&mut running, 0..FULL + 300);
+    let live: Vec<u8> = (300..FULL + 300).flat_map(|number| Sha256::digest(envelope(number))).collect();
+    let counted = [&(FULL as u32).to_be_bytes()[..], &live, &[0], &[0; 4]].concat();
+    assert!(running.snapshot().ends_with(&counted), "level 1 holds the live digests, a flag and no votes");
+
+    raise(&mut running, Level::FORGETTING);
+    let mut restarted = restored(&running);
+    raise(&mut running, Level::COMPACT);
+    raise(&mut restarted, Level::COMPACT);
+    let mut next = FULL + 300;
+    // Loose digests, a first run, the last digest of a page, and the next page.
+    for count in [0, 1, 127, 8063, 1, 777] {
+        send(&mut running, next..next + count);
+        send(&mut restarted, next..next + count);
+        next += count;
+        restarted = restored(&restarted);
+        assert_eq!(manifest(&restarted), manifest(&running));
+    }
+    let oldest = next - FULL;
+    assert_eq!(skips(&order_envelopes(&mut restarted, vec![envelope(oldest)])), [SkipReason::Duplicate]);
+    send(&mut restarted, oldest - 1..oldest + 1);
+}
+
+#[test]
+fn at_level_3_a_checkpoint_has_few_bytes_that_the_one_before_did_not_share() {
+    let mut ordering = opened(&Genesis::free().block());
+    raise(&mut ordering, Level::COMPACT);
+    send(&mut ordering, 0..FULL);
+    let (mut before, mut new) = (chunked(&ordering), 0);
+    for round in 0..20 {
+        send(&mut ordering, FULL + 500 * round..FULL + 500 * (round + 1));
+        let (after, known) = (chunked(&ordering), before.chunks().concat());
+        let is_new = |part: &&Bytes| known.iter().all(|known| known.as_ptr() != part.as_ptr());
+        new += after.chunks().iter().flatten().filter(is_new).map(Bytes::len).sum::<usize>();
+        before = after;
+    }
+    assert!(new < 5 * 32 * 10_000, "{new} bytes for 10,000 digests");
+}
+
+#[test]
+fn a_snapshot_of_level_3_with_a_wrong_byte_is_refused_or_is_another_state() {
+    let mut ordering = opened(&Genesis::free().block());
+    raise(&mut ordering, Level::COMPACT);
+    send(&mut ordering, 0..130);
+    let (snapshot, pieces) = (ordering.snapshot(), ordering.shared_snapshot().pieces);
+    assert_eq!((&pieces[1], pieces[2].len()), (ordering.chain(&bftch()).unwrap().config_block(), 128 * 32));
+    for at in 0..pieces[0].len() {
+        assert!(ordering.successor(snapshot.slice(..snapshot.len() - 1 - at)).is_err());
+        let mut damaged = snapshot.to_vec();
+        damaged[at] ^= 1;
+        if let Ok(restored) = ordering.successor(damaged.clone().into()) {
+            assert_eq!(restored.snapshot(), damaged);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Tests of states that are cut by piece and take chunks from older files.
+
+use super::*;
+
+const PIECE_BYTES: usize = 16 << 10;
+
+/// A queue of 20 pieces that moves on by one with each instance, behind a piece that always changes.
+fn queue(instance: u64) -> SharedCheckpoint {
+    let pieces = (instance..instance + 20).map(|number| vec![number as u8; PIECE_BYTES].into());
+    let pieces = [vec![instance as u8; 100].into()].into_iter().chain(pieces).collect();
+    SharedCheckpoint { application: Snapshot { pieces, chunking: Chunking::ByPiece }, ..checkpoint(instance).into() }
+}
+
+fn whole(instance: u64) -> Checkpoint {
+    Checkpoint { application: queue(instance).application.concat(), ..checkpoint(instance) }
+}
+
+/// Saves a state and makes it stable.
+fn advance(store: &CheckpointStore, instance: u64) -> Result<Manifest, CheckpointError> {
+    let manifest = store.save_shared(&queue(instance))?;
+    store.keep_stable(&certificate_of(InstanceId(instance), &manifest))?;
+    Ok(manifest)
+}
+
+fn advanced(last: u64) -> (MemDisk, CheckpointStore) {
+    let disk = MemDisk::default();
+    let (store, _) = open(&disk);
+    (1..=last).for_each(|instance| drop(advance(&store, instance).unwrap()));
+    (disk, store)
+}
+
+fn served(store: &CheckpointStore, instance: u64) -> Result<Vec<u8>, CheckpointError> {
+    let chunks = (0..).map_while(|index| store.read_chunk(InstanceId(instance), index).transpose());
+    Ok(chunks.collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+fn joined(instance: u64) -> Bytes {
+    join_state(&whole(instance).sessions, &whole(instance).application)
+}
+
+#[test]
+fn what_is_written_follows_what_changed_and_the_room_stays_bounded_across_restarts() {
+    let (disk, mut store) = advanced(2);
+    let size = |name: &String| disk.content(name).unwrap().len();
+    let mut written = 0;
+    for instance in 3..=32 {
+        let manifest = advance(&store, instance).unwrap();
+        written += size(&state_name(instance));
+        assert!(disk.list().unwrap().iter().map(size).sum::<usize>() < 4 * 21 * PIECE_BYTES);
+        if instance % 7 == 0 {
+            let opened;
+            (store, opened) = open(&disk);
+            let newest = opened.newest.unwrap();
+            assert_eq!((newest.checkpoint, newest.manifest, newest.older.len()), (whole(instance), manifest, 1));
+        }
+        assert_eq!(served(&store, instance - 1).unwrap(), joined(instance - 1));
+    }
+    assert!(written < 30 * 4 * PIECE_BYTES, "{written}");
+}
+
+#[test]
+fn no_damaged_or_missing_file_costs_both_of_the_newest_states() {
+    let (disk, _) = advanced(6);
+    let files: Vec<_> = disk.list().unwrap().into_iter().filter(|name| !name.starts_with("stable-")).collect();
+    let mut fallbacks = 0;
+    for file in &files {
+        let bytes = disk.content(file).unwrap();
+        let mut flipped = bytes.clone();
+        flipped[bytes.len() - 10] ^= 1;
+        for damaged in [Some(&flipped[..]), Some(&bytes[..bytes.len() - 10]), None] {
+            let disk = disk.duplicate();
+            damaged.map_or_else(|| disk.remove(file).unwrap(), |damaged| disk.plant(file, damaged));
+            let (store, opened) = open(&disk);
+            let newest = opened.newest.unwrap().checkpoint;
+            assert!(store.instances().contains(&InstanceId(5)) != (newest == whole(6)), "{file} belongs to one");
+            if newest != whole(6) {
+                assert_eq!(newest, whole(5));
+                assert!(opened.damaged.len() == 1 || damaged.is_none() && *file == state_name(6));
+                fallbacks += 1;
+            }
+            (7..=8).for_each(|instance| drop(advance(&store, instance).unwrap()));
+            assert_eq!(open(&disk).0.instances(), [7, 8].map(InstanceId));
+        }
+    }
+    assert_eq!((files.len(), fallbacks), (6, 9));
+}
+
+#[test]
+fn a_file_that_is_lost_or_found_damaged_while_running_is_not_built_upon() {
+    let (disk, store) = advanced(4);
+    let (spoiled, lost) = (state_name(2), state_name(1));
+    disk.open(&spoiled).unwrap().write_at(15 * PIECE_BYTES as u64, &[0xee]).unwrap();
+    disk.remove(&lost).unwrap();
+    assert!(served(&store, 4).unwrap_err().to_string().starts_with(&format!("{spoiled} is damaged")));
+    for instance in 5..=6 {
+        advance(&store, instance).unwrap();
+        assert_eq!(served(&store, instance).unwrap(), joined(instance));
+    }
+}
+
+/// The state after 13 is the first that no longer needs the oldest file.
+#[test]
+fn a_saving_that_is_interrupted_loses_no_chunk_of_an_older_file() {
+    for last in [4, 12] {
+        let (before, _) = advanced(last);
+        for (changes, survivors) in (0..20).flat_map(|changes| [21, 42].map(|survivors| (changes, survivors))) {
+            let disk = before.duplicate();
+            let (store, _) = open(&disk);
+            disk.fail_after(changes, io::ErrorKind::Other);
+            let result = advance(&store, last + 1);
+            crash(&disk, survivors);
+            let (store, opened) = open(&disk);
+            assert_eq!(opened.damaged, []);
+            let newest = opened.newest.unwrap().checkpoint;
+            assert!(newest == whole(last + 1) || newest == whole(last) && result.is_err());
+            assert!(store.instances().contains(&InstanceId(last)));
+        }
+    }
+}
+
+#[test]
+fn a_state_keeps_its_chunks_when_it_is_installed_or_disowned_or_an_older_one_is_saved_again() {
+    let (disk, store) = advanced(4);
+    store.save_shared(&SharedCheckpoint { instance: InstanceId(2), ..queue(90) }).unwrap();
+    let ours = open(&disk).1.newest.unwrap();
+    store.disown(&ours).unwrap();
+    assert_eq!(served(&store, 4).unwrap(), joined(4));
+    assert_eq!(open(&disk).1.newest.unwrap(), Found { origin: Origin::Others, ..ours.clone() });
+
+    let (other, stable) = (saved(&[1]), ours.stable.unwrap());
+    let (store, _) = open(&other);
+    assert!(matches!(store.install(&stable, &whole(4)), Err(CheckpointError::OtherState(_))));
+    store.install_shared(&stable, &queue(4)).unwrap();
+    assert_eq!(open(&other).1.newest.unwrap().checkpoint, whole(4));
+}
+
+#[test]
+fn a_small_state_or_one_with_fixed_chunks_has_the_same_file_whatever_its_pieces_are() {
+    for (checkpoint, chunking) in [(checkpoint(1), Chunking::ByPiece), (large(1), Chunking::Fixed)] {
+        let (plain, root) = (MemDisk::default(), tempfile::tempdir().unwrap());
+        open(&plain).0.save(&checkpoint).unwrap();
+        // More pieces than one write of the system takes.
+        let pieces = checkpoint.application.chunks(200).map(Bytes::copy_from_slice).collect();
+        let shared = SharedCheckpoint { application: Snapshot { pieces, chunking }, ..checkpoint.into() };
+        let disk = Arc::new(crate::disk::DirDisk::open(root.path()).unwrap());
+        CheckpointStore::open(disk, GROUP).unwrap().0.save_shared(&shared).unwrap();
+        assert_eq!(std::fs::read(root.path().join(state_name(1))).ok(), plain.content(&state_name(1)));
+    }
+}
