@@ -38,9 +38,11 @@ use mod_smart::own_votes::Retreat;
 use mod_smart::{Event, InstanceId, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
+use self::actions::LastDecision;
 use self::checkpointing::Checkpointing;
 use self::clock::Clock;
 use self::decision_budget::DecisionBudget;
+use self::disk_thread::queue::batch_queue;
 use self::disk_thread::{DiskMetrics, DiskThread};
 use self::effects::{Inputs, Performer};
 use self::inbound::Inbound;
@@ -152,7 +154,9 @@ pub async fn start_with_format<A: Application>(
 
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
+    let output = (released.downgrade(), durable);
     let (disk_thread, batches) = DiskThread::start(journal, BATCHES_MAX, released, clock.clone())?;
+    let (mut batches, durable) = batch_queue(batches, output);
     let (inbox, outside) = mpsc::channel(INBOX_MAX);
     let (own_sender, own) = mpsc::channel(OWN_MAX);
     let (control, controls) = mpsc::channel(CONTROLS_MAX);
@@ -199,7 +203,8 @@ pub async fn start_with_format<A: Application>(
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
-    let outbox = Outbox { send_early, batches, orphans: orphan_sender, vote_guard };
+    let outbox =
+        Outbox { send_early, batches, last_decision: LastDecision::default(), orphans: orphan_sender, vote_guard };
     let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 

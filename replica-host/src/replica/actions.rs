@@ -102,6 +102,11 @@ impl LastDecision {
         }
         actions
     }
+
+    /// The record that is kept, if any.
+    pub fn take(&mut self) -> Vec<Action> {
+        self.0.take().into_iter().collect()
+    }
 }
 
 /// Prepends an answer that names the lowest open session number for each client that is told that its session has

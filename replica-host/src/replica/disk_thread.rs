@@ -8,6 +8,8 @@
 //! A failed write ends the thread. The batches of that commit and all later ones are never released;
 //! [`DiskThread::stopped`] returns the reason.
 
+pub(crate) mod queue;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::actions::{Links, Peers};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
+use super::disk_thread::queue::BatchReceiver;
 use super::misbehaviour::MisbehaviourCounts;
 use super::observation::Observer;
 use super::own_requests::OwnRequests;
@@ -41,7 +42,7 @@ pub(super) struct Performer<A: Application> {
 
 pub(super) struct Inputs<C> {
     /// Actions whose records the disk thread has made durable.
-    pub durable: mpsc::Receiver<Vec<Action>>,
+    pub durable: BatchReceiver<Vec<Action>>,
     pub control: mpsc::Receiver<C>,
     /// Acknowledged requests whose sessions ended before they were ordered.
     pub orphans: mpsc::Receiver<Sealed<Request>>,

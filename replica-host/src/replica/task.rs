@@ -13,6 +13,7 @@ use crate::fault::HostFault;
 use crate::replica::actions::{LastDecision, name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
+use crate::replica::disk_thread::queue::BatchSender;
 use crate::replica::drop_pace::DropPace;
 use crate::replica::own_votes::VoteGuard;
 
@@ -106,11 +107,20 @@ pub(crate) struct Outbox<F, S> {
     /// Sends a message to all other members, past the disk thread and the effects task.
     pub send_early: S,
     /// Leads to the disk thread.
-    pub batches: mpsc::Sender<Batch<Vec<Action>>>,
+    pub batches: BatchSender<Vec<Action>>,
+    /// The record that waits for the next batch.
+    pub last_decision: LastDecision,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
     /// Inspects the actions before they are passed on.
     pub vote_guard: VoteGuard<F>,
+}
+
+/// After an orderly stop the journal holds every decision that was delivered.
+impl<F, S> Drop for Outbox<F, S> {
+    fn drop(&mut self) {
+        split(self.last_decision.take()).into_iter().flatten().for_each(|batch| self.batches.try_send(batch));
+    }
 }
 
 /// The most events that are handled before their actions are passed on.
@@ -127,7 +137,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     replica.enable_early_proposals();
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
-    let (mut drops, mut last_decision) = (DropPace::default(), LastDecision::default());
+    let mut drops = DropPace::default();
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
     loop {
@@ -174,7 +184,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         name_open_sessions(|client| replica.lowest_session(client), &mut actions);
-        for batch in split(last_decision.defer(std::mem::take(&mut actions))).into_iter().flatten() {
+        for batch in split(outbox.last_decision.defer(std::mem::take(&mut actions))).into_iter().flatten() {
             if outbox.batches.send(batch).await.is_err() {
                 return;
             }
@@ -331,7 +341,13 @@ mod tests {
         let ((events, outside), (_own, own)) = (mpsc::channel(8), mpsc::channel(1));
         let ((batches, mut disk), (early, mut sent)) = (mpsc::channel(8), mpsc::channel(8));
         let send_early = move |message| early.try_send(message).unwrap();
-        let outbox = Outbox { send_early, batches, orphans: mpsc::channel(1).0, vote_guard: vote_guard(me, view) };
+        let outbox = Outbox {
+            send_early,
+            batches: batches.into(),
+            last_decision: LastDecision::default(),
+            orphans: mpsc::channel(1).0,
+            vote_guard: vote_guard(me, view),
+        };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
         let task = tokio::spawn(run(replica, Clock::start(), Inbox { outside, own }, outbox, status));
@@ -362,7 +378,13 @@ mod tests {
         drop(events);
         let ((batches, mut done), (status, _)) = (mpsc::channel(1_000), watch::channel(ReplicaStatus::default()));
         let vote_guard = vote_guard(ReplicaId(1), view);
-        let outbox = Outbox { send_early: drop, batches, orphans: mpsc::channel(1).0, vote_guard };
+        let outbox = Outbox {
+            send_early: drop,
+            batches: batches.into(),
+            last_decision: LastDecision::default(),
+            orphans: mpsc::channel(1).0,
+            vote_guard,
+        };
         run(replica, Clock::start(), Inbox { outside, own }, outbox, status).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {

@@ -1,0 +1,103 @@
+//! The way of a replica's batches to the effects task: through the disk thread, or past it.
+//!
+//! A batch without records needs the disk thread only to stay behind earlier ones. If all of those have arrived, it
+//! goes straight to the effects task. That saves a delivery the way to another thread and back.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::mpsc;
+
+use super::Batch;
+
+/// The sending end.
+#[derive(Debug)]
+pub(crate) struct BatchSender<T> {
+    disk: mpsc::Sender<Batch<T>>,
+    /// Weak, so that the effects task ends with the disk thread.
+    effects: mpsc::WeakSender<T>,
+    /// Batches that were sent and not received.
+    under_way: Arc<AtomicUsize>,
+}
+
+/// The receiving end, which gets a batch's actions once its records and all earlier ones are durable.
+#[derive(Debug)]
+pub(crate) struct BatchReceiver<T> {
+    durable: mpsc::Receiver<T>,
+    under_way: Arc<AtomicUsize>,
+}
+
+/// The disk thread or the effects task has ended.
+#[derive(Debug)]
+pub(crate) struct Ended;
+
+/// Joins the input of a disk thread with both ends of its output.
+pub(crate) fn batch_queue<T>(
+    disk: mpsc::Sender<Batch<T>>,
+    (effects, durable): (mpsc::WeakSender<T>, mpsc::Receiver<T>),
+) -> (BatchSender<T>, BatchReceiver<T>) {
+    let under_way = Arc::<AtomicUsize>::default();
+    (BatchSender { disk, effects, under_way: Arc::clone(&under_way) }, BatchReceiver { durable, under_way })
+}
+
+impl<T> BatchSender<T> {
+    pub(crate) async fn send(&mut self, batch: Batch<T>) -> Result<(), Ended> {
+        let is_first = self.under_way.fetch_add(1, Ordering::AcqRel) == 0;
+        if is_first && batch.records.is_empty() {
+            return self.effects.upgrade().ok_or(Ended)?.send(batch.then).await.map_err(|_| Ended);
+        }
+        self.disk.send(batch).await.map_err(|_| Ended)
+    }
+
+    /// Passes a last batch to the disk thread, if there is room for it.
+    pub(crate) fn try_send(&self, batch: Batch<T>) {
+        self.under_way.fetch_add(1, Ordering::AcqRel);
+        drop(self.disk.try_send(batch));
+    }
+}
+
+/// Sends every batch to the disk thread.
+#[cfg(test)]
+impl<T> From<mpsc::Sender<Batch<T>>> for BatchSender<T> {
+    fn from(disk: mpsc::Sender<Batch<T>>) -> Self {
+        Self { disk, effects: mpsc::channel(1).0.downgrade(), under_way: Arc::new(AtomicUsize::new(1)) }
+    }
+}
+
+impl<T> BatchReceiver<T> {
+    /// Cancelling it loses nothing.
+    pub(crate) async fn recv(&mut self) -> Option<T> {
+        let actions = self.durable.recv().await?;
+        self.under_way.fetch_sub(1, Ordering::AcqRel);
+        Some(actions)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+    use mod_smart::Record;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_without_records_passes_the_disk_thread_but_no_earlier_batch() {
+        let ((disk, mut at_disk), (released, durable)) = (mpsc::channel(8), mpsc::channel(8));
+        let (mut sender, mut receiver) = batch_queue(disk, (released.downgrade(), durable));
+        let batch = |records, then| Batch { records, then };
+        for number in [1, 11] {
+            sender.send(batch(Vec::new(), number)).await.unwrap();
+            assert_eq!(receiver.recv().now_or_never(), Some(Some(number)));
+            sender.send(batch(vec![Record::Readmitted], number + 1)).await.unwrap();
+            sender.send(batch(Vec::new(), number + 2)).await.unwrap();
+            assert_eq!(receiver.recv().now_or_never(), None);
+            for later in 1..=2 {
+                released.send(at_disk.recv().await.unwrap().then).await.unwrap();
+                assert_eq!(receiver.recv().await, Some(number + later));
+            }
+        }
+        drop(released);
+        assert!(sender.send(batch(Vec::new(), 0)).await.is_err() && receiver.recv().await.is_none());
+    }
+}
