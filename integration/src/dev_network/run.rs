@@ -54,7 +54,8 @@ impl DevRun {
 
     /// Waits until the process at each of these status sockets has opened every channel.
     pub(crate) async fn wait_until_open(&mut self, sockets: Vec<PathBuf>) -> anyhow::Result<()> {
-        let (channels, deadline) = (self.file.channels.len(), Instant::now() + OPEN_TIMEOUT);
+        let channels = self.file.channels.len();
+        let deadline = Instant::now() + OPEN_TIMEOUT + CHANNEL_TIMEOUT * channels as u32;
         for socket in &sockets {
             let is_open = wait_until_ready(&mut self.processes, deadline, || has_opened(socket, channels)).await?;
             ensure!(is_open, "{} does not open its channels\n{}", socket.display(), self.log());
@@ -116,5 +117,7 @@ const NETWORK_FILE: &str = "data/network.json";
 const LOG: &str = "dev.log";
 /// Many channels or nodes take long on few processors.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+/// In addition, for each channel.
+const CHANNEL_TIMEOUT: Duration = Duration::from_secs(2);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);

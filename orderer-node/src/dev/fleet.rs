@@ -122,8 +122,13 @@ impl Fleet {
     ///
     /// # Errors
     /// A node ends, or it takes too long.
-    pub(super) async fn wait_until_open(&mut self, channel: &str) -> anyhow::Result<Vec<ChannelStatus>> {
-        let deadline = Instant::now() + OPEN_TIMEOUT;
+    pub(super) async fn wait_until_open(
+        &mut self,
+        channel: &str,
+        channel_count: usize,
+    ) -> anyhow::Result<Vec<ChannelStatus>> {
+        let timeout = OPEN_TIMEOUT + FURTHER_CHANNEL_TIMEOUT * channel_count.saturating_sub(1) as u32;
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(ended) = self.newly_ended().first() {
                 bail!(
@@ -144,7 +149,7 @@ impl Fleet {
             if Instant::now() > deadline {
                 bail!(
                     "not all nodes and frontends are open for channel {channel} after {} s{}",
-                    OPEN_TIMEOUT.as_secs(),
+                    timeout.as_secs(),
                     self.explain(&statuses)
                 );
             }
@@ -277,5 +282,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node with a long journal has much to read before it opens.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Nodes open their channels together, so each further one delays the first.
+const FURTHER_CHANNEL_TIMEOUT: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const TAIL_LINES: usize = 10;

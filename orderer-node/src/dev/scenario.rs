@@ -71,9 +71,10 @@ impl<'a> Scenario<'a> {
         display: &mut Display,
         failures: &mut Vec<String>,
     ) -> anyhow::Result<()> {
-        let statuses = fleet.wait_until_open(&self.description.channel).await?;
+        let channel_count = self.description.channels.len();
+        let statuses = fleet.wait_until_open(&self.description.channel, channel_count).await?;
         for further in self.description.channels.iter().skip(1) {
-            fleet.wait_until_open(&further.name).await?;
+            fleet.wait_until_open(&further.name, channel_count).await?;
         }
         let since = statuses.iter().map(|status| status.height).max().unwrap_or(0).max(1);
         self.introduce(display, since);
