@@ -129,8 +129,8 @@ pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
         tracing::error!(
-            "a signature was judged wrongly by the tables for frequent keys: the library's verdict counted, and no tables are used any \
-             more. Signatures take three times as long. Report this, and test the memory of this machine"
+            "a signature was judged wrongly by the tables for frequent keys: the library's verdict counted, and no P-256 tables are used any \
+             more. Signatures take several times as long. Report this, and test the memory of this machine"
         );
     }
 }

@@ -275,7 +275,7 @@ mod tests {
     fn frequent_key(name: &str) -> (PublicKey, impl Fn(&[u8]) -> Vec<u8>) {
         let pair = SigningKey::from_slice(digest::digest(&digest::SHA256, name.as_bytes()).as_ref()).unwrap();
         let key = PublicKey::from_spki(pair.verifying_key().to_public_key_der().unwrap().as_bytes()).unwrap();
-        while key.0.p256.as_ref().unwrap().prepared().is_none() {}
+        assert!((0..1000).any(|_| key.0.p256.as_ref().unwrap().prepared().is_some()), "the tables are in use");
         (key, move |message: &[u8]| {
             let signature: Signature = pair.sign_prehash(digest::digest(&digest::SHA256, message).as_ref()).unwrap();
             signature.normalize_s().to_der().as_bytes().to_vec()
@@ -305,6 +305,24 @@ mod tests {
                 assert_eq!(key.verify_over(hash, message, signature), Err(SignatureError::Wrong));
             }
         }
+    }
+
+    /// With `r = s =` the digest both factors are 1, which leaves most lanes of the vector arithmetic empty. Anybody can
+    /// make such a signature.
+    #[test]
+    fn a_signature_on_which_the_tables_have_no_verdict_goes_to_the_library() {
+        let ((key, sign), hash) = (frequent_key("no verdict"), SigningHash::Sha256);
+        let digest: [u8; 32] = digest::digest(&digest::SHA256, b"block").as_ref().try_into().unwrap();
+        let forged = Signature::from_scalars(digest, digest).unwrap().to_der();
+        let begin_forged = || key.begin_verifying(hash, b"block", forged.as_bytes());
+        let Verification::Pending(deferred) = begin_forged() else { panic!("it is low-S, and the key has a table") };
+        assert!(!deferred.conclude(None));
+        assert_eq!(begin_forged().verdict(), Err(SignatureError::Wrong));
+        let mut batch = [key.begin_verifying(hash, b"a", &sign(b"a")), begin_forged()];
+        Verification::finish_all(batch.iter_mut());
+        assert_eq!(batch.map(Verification::verdict), [Ok(()), Err(SignatureError::Wrong)]);
+        let Verification::Pending(valid) = key.begin_verifying(hash, b"b", &sign(b"b")) else { panic!("it is new") };
+        assert!(valid.conclude(None));
     }
 
     #[test]
