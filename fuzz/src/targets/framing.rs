@@ -1,5 +1,7 @@
 //! Fuzzes the splitting of a byte stream into frames.
 
+pub mod dictionary;
+
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};

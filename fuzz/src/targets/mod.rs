@@ -62,6 +62,7 @@ pub const TARGETS: &[Target] = &[
     authoring::READER,
     authoring::COMPUTED,
     framing::FRAMING,
+    framing::dictionary::DICTIONARY,
     session::FRAME,
     block_fetch::READING,
     mesh::FRAME,
