@@ -51,7 +51,6 @@ pub use self::missing::{Link, Missing};
 pub use self::pieces::BlockPieces;
 pub use self::pieces::PIECE_BYTES;
 use self::segment::Kind;
-use self::summary::Summary;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
 
@@ -211,7 +210,7 @@ impl Ledger {
         let plain = self.read_entry(&mut state, number, entry)?;
         check_size(number, plain.encoded_len() + slot0.len())?;
         let block = plain.certify(&slot0).map_err(|source| LedgerError::Malformed { number, source })?;
-        let position = state.files.append(Kind::Certificate, number, &slot0)?;
+        let position = state.files.append(Kind::Certificate, number, slot0)?;
         state.index.certify(number, position);
         self.cache().insert(&block);
         self.publish(&state.index);
@@ -237,18 +236,18 @@ impl Ledger {
     /// Writes the summary of a full segment, so that the next start need not read it. One for each call, because the
     /// syncing thread has other work.
     fn write_summary(&self) {
-        let Some((disk, segment)) = self.state().files.take_full() else { return };
-        let stored = Summary::of(&*disk, segment).and_then(|summary| match summary {
-            Some((head, segment_bytes, summary)) => Ok(summary.store(&*disk, &head, segment_bytes)?),
-            None => Ok(()),
-        });
-        if let Err(error) = stored {
-            tracing::debug!(%error, segment, "the next start reads this segment again");
+        let Some((disk, full)) = self.state().files.take_full() else { return };
+        // The next start must come upon damage that a read has found.
+        if self.damage.get().is_some() {
+            return;
+        }
+        if let Err(error) = full.summary.store(&*disk, &full.head, full.len) {
+            tracing::debug!(%error, segment = full.head.number, "the next start reads this segment again");
         }
     }
 
     /// Stores the next block.
-    fn store(&self, state: &mut State, block: &Arc<StoredBlock>, encoded: &[u8]) -> Result<(), LedgerError> {
+    fn store(&self, state: &mut State, block: &Arc<StoredBlock>, encoded: &Bytes) -> Result<(), LedgerError> {
         let number = block.number;
         let previous = state.index.tip().map_or(Bytes::new(), |tip| Bytes::copy_from_slice(&tip.header_hash));
         if block.header.previous_hash != previous {
@@ -259,7 +258,7 @@ impl Ledger {
             return Err(LedgerError::WrongTip { number });
         }
         let since = Instant::now();
-        let position = state.files.append(Kind::Block, number, encoded)?;
+        let position = state.files.append(Kind::Block, number, encoded.clone())?;
         state.index.append(position, tip);
         self.cache().insert(block);
         self.store_time.observe(since.elapsed());

@@ -47,38 +47,12 @@ impl StoredBlock {
         let parts = Parts::find(encoded)?;
         let (front, back) = (encoded.slice(..parts.data_field_end), encoded.slice(parts.data_field_end..));
         let appended = back.slice(parts.metadata.clone());
-        Self::assemble(front, back, parts, appended, false)
-    }
-
-    /// This block with `slot0` as the content of its slot SIGNATURES.
-    pub(super) fn certify(&self, slot0: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
-        let back = replace_slot0(&self.metadata(), slot0)?.freeze();
-        let metadata = content(&back, 0, METADATA_KEY)?;
-        let parts = Parts { metadata, ..self.parts.clone() };
-        Self::assemble(self.front.clone(), back, parts, self.appended.clone(), true)
-    }
-
-    /// Reads a block that is to be stored: it must be one that can be certified later.
-    pub(super) fn decode_new(encoded: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
-        let block = Self::decode(encoded)?;
-        BlockMetadata::decode(block.metadata()).map_err(MalformedBlock::Metadata)?;
-        Ok(block)
-    }
-
-    fn assemble(
-        front: Bytes,
-        back: Bytes,
-        parts: Parts,
-        appended: Bytes,
-        certified: bool,
-    ) -> Result<Arc<Self>, MalformedBlock> {
         let header = BlockHeader::decode(front.slice(parts.header.clone()))?;
         let data = BlockData::decode(front.slice(parts.data.clone()))?;
         Ok(Arc::new(Self {
-            // Includes the message that may be built later.
-            weight: Weight::new(2 * (front.len() + back.len())),
+            weight: weight_with_message(&front, &back),
             number: header.number,
-            certified: certified || header.number == 0,
+            certified: header.number == 0,
             header,
             config: fabric_proto::block::is_config(&data.data),
             front,
@@ -88,6 +62,32 @@ impl StoredBlock {
             message: OnceLock::new(),
             header_message: OnceLock::new(),
         }))
+    }
+
+    /// This block with `slot0` as the content of its slot SIGNATURES.
+    pub(super) fn certify(&self, slot0: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
+        let back = replace_slot0(&self.metadata(), slot0)?.freeze();
+        let metadata = content(&back, 0, METADATA_KEY)?;
+        Ok(Arc::new(Self {
+            weight: weight_with_message(&self.front, &back),
+            number: self.number,
+            certified: true,
+            header: self.header.clone(),
+            config: self.config,
+            front: self.front.clone(),
+            back,
+            parts: Parts { metadata, ..self.parts.clone() },
+            appended: self.appended.clone(),
+            message: OnceLock::new(),
+            header_message: OnceLock::new(),
+        }))
+    }
+
+    /// Reads a block that is to be stored: it must be one that can be certified later.
+    pub(super) fn decode_new(encoded: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
+        let block = Self::decode(encoded)?;
+        BlockMetadata::decode(block.metadata()).map_err(MalformedBlock::Metadata)?;
+        Ok(block)
     }
 
     /// This block as a part of its message, so that it is in memory once however it is sent. Costs a copy.
@@ -173,6 +173,11 @@ impl StoredBlock {
         let make = || block_message(&[&self.front[..self.parts.header_field_end], &self.back]);
         self.header_message.get_or_init(make).clone()
     }
+}
+
+/// Includes the message that may be built later.
+fn weight_with_message(front: &[u8], back: &[u8]) -> Weight {
+    Weight::new(2 * (front.len() + back.len()))
 }
 
 /// Why bytes cannot be stored as a block.

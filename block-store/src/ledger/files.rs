@@ -11,10 +11,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
 
+use super::LedgerError;
 use super::budget::{Budget, Share};
 use super::error::EIO;
 use super::segment::{self, BadRecord, Head, Kind, Position, Record};
-use super::{LedgerError, summary};
+use super::summary::{self, Summary};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
 
 #[derive(Debug)]
@@ -29,12 +30,14 @@ pub(super) struct Files {
     /// a sync must not hide it from the sync that closes the segment.
     tail_for_sync: Arc<dyn DiskFile>,
     tail_len: u64,
+    /// Of the tail. It grows with it, so that a full segment need not be read back.
+    summary: Summary,
     /// Length of the tail when it was last made durable.
     synced_len: u64,
     /// How a write to the disk failed.
     failure: Option<io::ErrorKind>,
     /// Segments that became full since the ledger was opened, and have no summary yet.
-    full: Vec<u32>,
+    full: Vec<Full>,
     open: BTreeMap<u32, Arc<dyn DiskFile>>,
     /// Counts `open` against the budget of all ledgers.
     opened: Share,
@@ -47,12 +50,21 @@ pub(super) struct Tail {
     pub file: Arc<dyn DiskFile>,
     /// All of it is durable.
     pub len: u64,
+    pub summary: Summary,
+}
+
+/// A segment that takes no more records.
+#[derive(Debug)]
+pub(super) struct Full {
+    pub head: Head,
+    pub len: u64,
+    pub summary: Summary,
 }
 
 impl Files {
     /// Continues in the last segment.
     pub fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64, tail: Tail) -> Result<Self, DiskError> {
-        let Tail { head, file, len } = tail;
+        let Tail { head, file, len, summary } = tail;
         Ok(Self {
             tail_for_sync: disk.open(&segment::segment_name(head.number))?,
             disk,
@@ -61,6 +73,7 @@ impl Files {
             head,
             tail: file,
             tail_len: len,
+            summary,
             synced_len: len,
             failure: None,
             full: Vec::new(),
@@ -70,15 +83,16 @@ impl Files {
     }
 
     /// Writes a record; it is durable after the next sync.
-    pub fn append(&mut self, kind: Kind, number: u64, payload: &[u8]) -> Result<Position, LedgerError> {
+    pub fn append(&mut self, kind: Kind, number: u64, payload: Bytes) -> Result<Position, LedgerError> {
         self.refuse_after_failure()?;
         if self.tail_len >= self.segment_bytes {
             self.begin_segment()?;
         }
-        let len = segment::write_record(&*self.tail, self.tail_len, kind, number, payload)?;
+        let len = segment::write_record(&*self.tail, self.tail_len, kind, number, &payload)?;
         // Both fit: the limits bound a segment below 4 GiB.
         let position = Position { segment: self.head.number, offset: self.tail_len as u32, len: len as u32 };
         self.tail_len += len as u64;
+        self.summary.note(&Record { kind, number, payload }, position);
         Ok(position)
     }
 
@@ -126,7 +140,7 @@ impl Files {
             return Ok(());
         }
         let had_appends = self.tail_len > step.len;
-        self.append(Kind::Synced, step.len, &self.head.salt.clone())?;
+        self.append(Kind::Synced, step.len, Bytes::copy_from_slice(&self.head.salt))?;
         if !had_appends {
             // The `Synced` record need not be durable: it alone does not make the ledger dirty.
             self.synced_len = self.tail_len;
@@ -135,7 +149,7 @@ impl Files {
     }
 
     /// A segment that became full and has no summary yet, with the disk it is on.
-    pub fn take_full(&mut self) -> Option<(Arc<dyn Disk>, u32)> {
+    pub fn take_full(&mut self) -> Option<(Arc<dyn Disk>, Full)> {
         Some((Arc::clone(&self.disk), self.full.pop()?))
     }
 
@@ -156,7 +170,7 @@ impl Files {
         let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
         let file = segment::create_segment(&*self.disk, &head)?;
         self.tail_for_sync = self.disk.open(&segment::segment_name(number))?;
-        self.full.push(self.head.number);
+        self.full.push(Full { head: self.head, len: self.tail_len, summary: std::mem::take(&mut self.summary) });
         self.head = head;
         self.tail = file;
         self.tail_len = segment::HEAD_BYTES as u64;

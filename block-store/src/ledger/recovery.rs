@@ -59,8 +59,8 @@ fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
         return begin(disk, dir, number);
     }
     let head = read_head(&*file, &path, number)?;
-    let Scan { end, synced, bad } =
-        read_records(Arc::clone(&file), &path, number, len, index, &mut Summary::default())?;
+    let mut summary = Summary::default();
+    let Scan { end, synced, bad } = read_records(Arc::clone(&file), &path, number, len, index, &mut summary)?;
     if let Some(bad) = bad {
         if !matches!(bad, BadRecord::Invalid(_)) {
             return Err(explain(bad, &path, end));
@@ -80,7 +80,7 @@ fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
     write_again(&*file, (synced, end))?;
     // Its name may be as new as what is in it.
     disk.sync_names()?;
-    Ok(Tail { head, file, len: end })
+    Ok(Tail { head, file, len: end, summary })
 }
 
 /// True if a crash interrupted the segment's creation. Its head is made durable before any record is written.
@@ -189,5 +189,5 @@ fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, LedgerError> 
     let path = || dir.join(segment::segment_name(number));
     let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
     let file = segment::create_segment(disk, &head)?;
-    Ok(Tail { head, file, len: HEAD_BYTES as u64 })
+    Ok(Tail { head, file, len: HEAD_BYTES as u64, summary: Summary::default() })
 }

@@ -13,10 +13,10 @@
 use bytes::{Buf, BufMut};
 use replica_host::disk::{Disk, DiskError};
 
+use super::Tip;
 use super::block::decode_header;
 use super::index::Index;
-use super::segment::{self, Head, Kind, Position, Record, SALT_BYTES};
-use super::{LedgerError, Tip};
+use super::segment::{Head, Kind, Position, Record, SALT_BYTES};
 
 /// The records of one segment, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -33,24 +33,6 @@ struct Ends {
 }
 
 impl Summary {
-    /// Reads a segment that this process filled. `None` if it is damaged, which the next start handles.
-    pub fn of(disk: &dyn Disk, number: u32) -> Result<Option<(Head, u64, Self)>, LedgerError> {
-        let file = disk.open(&segment::segment_name(number))?;
-        let Ok(head) = segment::read_head(&*file)? else { return Ok(None) };
-        let segment_bytes = file.len()?;
-        let (mut scanner, mut summary) = (segment::scanner(file, segment_bytes), Self::default());
-        loop {
-            let offset = scanner.offset();
-            match scanner.next() {
-                Ok(Some((record, len))) => {
-                    summary.note(&record, Position { segment: number, offset: offset as u32, len: len as u32 });
-                }
-                Ok(None) => return Ok(Some((head, segment_bytes, summary))),
-                Err(_) => return Ok(None),
-            }
-        }
-    }
-
     /// Takes the next record of the segment.
     pub fn note(&mut self, record: &Record, position: Position) {
         if record.kind == Kind::Synced {
