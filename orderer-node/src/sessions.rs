@@ -33,7 +33,7 @@ use block_store::group::OrderingGroup;
 use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::{Event, GroupId, ReplicaId, View};
 use replica_host::net::directory::Directory;
-use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
@@ -161,6 +161,7 @@ where
         Ok(admitted) => admitted,
         Err(reason) => return refuse(&mut writer, reason).await,
     };
+    packing::accept(&mut reader, &mut writer);
     let frontend = hello.credential.frontend;
     let (answers, answer_queue) = mpsc::channel(ANSWERS_MAX);
     let (pushes, push_queue) = mpsc::channel(PUSHES_MAX);

@@ -19,8 +19,8 @@ use frontend_client::limits::{
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::codec::CodecError;
 use replica_host::net::directory::{DialError, Directory};
-use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
-use replica_host::net::outbox::{Outbox, write_frames};
+use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, packing};
+use replica_host::net::outbox::{Outbox, drain};
 use replica_host::stages::Stage;
 use replica_host::tls::ALPN_FRONTEND_2;
 use replica_host::tls::identity::TlsIdentity;
@@ -145,7 +145,11 @@ impl NodeLink {
         };
         self.check(&welcome)?;
         reader.allow(FRAME_BYTES_MAX);
-        let session = OpenSession::begin(self, writing).await;
+        let mut writer = FrameWriter::new(writing);
+        if notice.is_some() {
+            packing::offer(&mut reader, &mut writer);
+        }
+        let session = OpenSession::begin(self, writer).await;
         send(&session.outbox, notice.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
         tracing::info!("session with {} stands", self.node.record.name());
@@ -229,7 +233,7 @@ impl NodeLink {
             LinkError::Refused(_) | LinkError::Version(_) => self.node.record.complain(Misbehaviour::Refused, error),
             LinkError::Malformed(_)
             | LinkError::OutOfPlace(_)
-            | LinkError::Frame(FrameError::TooLong { .. } | FrameError::Empty) => {
+            | LinkError::Frame(FrameError::TooLong { .. } | FrameError::Empty | FrameError::Packed(_)) => {
                 self.node.record.complain(Misbehaviour::Garbage, error);
             }
             _ if last_logged.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) => {}
@@ -279,14 +283,14 @@ impl Drop for Writer {
 impl OpenSession {
     /// Opens the outbox before the subscriptions and the relay learn of the session, so that none of their frames is
     /// lost.
-    async fn begin<W>(link: &NodeLink, writing: W) -> Self
+    async fn begin<W>(link: &NodeLink, writer: FrameWriter<W>) -> Self
     where
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let outbox = link.node.open();
         let draining = outbox.clone();
         // A connection that cannot be written fails for the reader too.
-        let writing = async move { drop(write_frames(&draining, writing).await) };
+        let writing = async move { drop(drain(&draining, writer).await) };
         let writer = Writer(tokio::spawn(Stage::SessionSocket.follow(writing)));
         link.subscriptions.subscribe_all(&link.node);
         link.tell_relay(LinkEvent::Connected(link.node.replica)).await;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use block_store::group::OrderingGroup;
-use blockcutter::{Ordering, Verification};
+use blockcutter::{Level, Ordering, Verification};
 use bytes::Bytes;
 use frontend_shim::identity::signing::SigningIdentity;
 use mod_smart::{Limits, ReplicaId, View};
 use replica_host::disk::DirDisk;
-use replica_host::journal::Durability;
+use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
 use replica_host::mesh::{MeshEvent, MeshHandle};
 use replica_host::net::directory::Directory;
@@ -147,7 +147,10 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
         Ok(OrderingService { application, me, mesh, keyring, opening_votes: OpeningVotes::new(), counts })
     };
-    let replica = replica::start(replica_setup, make).await?;
+    // Without the consent, the earlier release must still be able to open the journal.
+    let is_compact = keyring.levels().of(me).is_some_and(|notice| notice.consented() >= Level::COMPACT);
+    let format = if is_compact { Format::Packed } else { Format::Plain };
+    let replica = replica::start_with_format(replica_setup, format, make).await?;
 
     let sessions = Arc::new(SessionHost {
         me,
