@@ -415,6 +415,35 @@ fn a_start_reads_the_segments_that_have_no_summary() {
 }
 
 #[test]
+fn the_summary_of_a_segment_that_was_filled_across_a_restart_is_the_one_that_reading_it_gives() {
+    let dir = dir();
+    fill(&small(dir.path()), 1);
+    let ledger = small(dir.path());
+    grow(&ledger, 8, 20_000);
+    ledger.sync().unwrap();
+    drop(ledger);
+    let summary = || fs::read(dir.path().join("blocks-000000.idx")).unwrap();
+    let grown = summary();
+    forget_summaries(dir.path());
+    drop(small(dir.path()));
+    assert_eq!(summary(), grown);
+}
+
+#[test]
+fn a_segment_in_which_a_read_has_found_damage_gets_no_summary_when_it_is_full() {
+    let dir = dir();
+    let ledger = Ledger::open_with(dir.path(), LedgerOptions { cache_bytes_max: 0, segment_bytes: 100_000 }).unwrap();
+    fill(&ledger, 1);
+    flip(&segment(dir.path(), 0), 500);
+    assert!(ledger.read(0).is_err());
+    grow(&ledger, 8, 20_000);
+    ledger.sync().unwrap();
+    drop(ledger);
+    assert!(segment(dir.path(), 1).exists());
+    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { offset: 36, .. })));
+}
+
+#[test]
 fn damage_that_appears_while_the_ledger_is_open_is_named_by_the_reader() {
     let dir = dir();
     let ledger = Ledger::open_with(dir.path(), LedgerOptions { cache_bytes_max: 0, ..Default::default() }).unwrap();
