@@ -204,7 +204,7 @@ impl Setup<'_> {
         let (certificate, private_key) = (key("tls/server.crt"), key("tls/server.key"));
         let operations = format!("127.0.0.1:{}", self.port + 2 * self.nodes + id - 1);
         vec![
-            ("FABRIC_LOGGING_SPEC", "info".to_owned()),
+            ("FABRIC_LOGGING_SPEC", "orderer.common.server=info:error".to_owned()),
             ("ORDERER_GENERAL_LISTENADDRESS", "127.0.0.1".to_owned()),
             ("ORDERER_GENERAL_LISTENPORT", (self.port + id - 1).to_string()),
             ("ORDERER_GENERAL_LOCALMSPID", ORDERER_MSP_ID.to_owned()),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use blockcutter::command::{self, Command};
+use blockcutter::limits::COMMANDS_MAX;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use futures::future::BoxFuture;
@@ -120,13 +121,14 @@ impl replica_host::Application for OrderingService {
 
     fn on_timer(&mut self) -> Vec<Bytes> {
         let expired = self.application.take_expired().into_iter();
-        let cuts = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number });
+        let cuts: Vec<_> = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number }).collect();
         let opening_votes = self.opening_votes.take_due(|| {
             // A member that is away may be going back to an earlier release.
             let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
             raise.into_iter().chain(self.application.to_open()).collect()
         });
-        cuts.chain(opening_votes).map(|command| command::encode(&[command])).collect()
+        // A member that refuses one of the other commands would refuse all that share its request.
+        cuts.chunks(COMMANDS_MAX).chain(opening_votes.chunks(1)).map(command::encode).collect()
     }
 
     fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {

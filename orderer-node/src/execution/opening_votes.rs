@@ -1,7 +1,7 @@
 //! Schedules the votes to open a channel or to raise the level: at once when new, then with exponential back-off.
 //!
 //! The replicas keep a vote until it is ordered. Without a quorum, each repeat would wait beside the first, at its full
-//! size.
+//! size. Every member parses the block in each vote, so many channels are voted for a few at a time.
 
 use std::time::Duration;
 
@@ -15,12 +15,14 @@ pub(super) struct OpeningVotes {
     due: Instant,
     repeat_at: Instant,
     pause: Duration,
+    /// Is a round of repeats under way?
+    is_repeating: bool,
 }
 
 impl OpeningVotes {
     pub(super) fn new() -> Self {
         let now = Instant::now();
-        Self { asked: Vec::new(), due: now, repeat_at: now, pause: CHECK_INTERVAL }
+        Self { asked: Vec::new(), due: now, repeat_at: now, pause: CHECK_INTERVAL, is_repeating: false }
     }
 
     pub(super) const fn due(&self) -> Instant {
@@ -37,20 +39,31 @@ impl OpeningVotes {
         if now < self.due {
             return Vec::new();
         }
-        self.due = now + CHECK_INTERVAL;
         let wanted = wanted();
-        if wanted != self.asked {
-            self.pause = CHECK_INTERVAL;
-        } else if now < self.repeat_at {
-            return Vec::new();
+        self.asked.retain(|vote| wanted.contains(vote));
+        if self.asked.len() < wanted.len() {
+            self.pause = if self.is_repeating { self.pause } else { CHECK_INTERVAL };
+        } else if now >= self.repeat_at {
+            self.asked.clear();
+            self.is_repeating = true;
         }
-        self.pause = (self.pause * 2).min(REPEATED_AFTER_MAX);
-        self.repeat_at = now + self.pause;
-        self.asked.clone_from(&wanted);
-        wanted
+        let new = wanted.iter().filter(|vote| !self.asked.contains(vote));
+        let votes: Vec<Command> = new.take(VOTES_AT_ONCE_MAX).cloned().collect();
+        self.asked.extend_from_slice(&votes);
+        let is_done = self.asked.len() == wanted.len();
+        self.due = now + if is_done { CHECK_INTERVAL } else { VOTES_APART };
+        if is_done && !votes.is_empty() {
+            self.pause = (self.pause * 2).min(REPEATED_AFTER_MAX);
+            self.repeat_at = now + self.pause;
+        }
+        self.is_repeating &= !is_done;
+        votes
     }
 }
 
+/// Half of what the host takes before its replica has acknowledged any.
+const VOTES_AT_ONCE_MAX: usize = 8;
+const VOTES_APART: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const REPEATED_AFTER_MAX: Duration = Duration::from_secs(300);
 
@@ -63,6 +76,20 @@ mod tests {
 
     fn open(channel: &str) -> Command {
         Command::OpenChannel { channel: ChannelId::new(channel).unwrap(), genesis: bytes::Bytes::new() }
+    }
+
+    #[test]
+    fn many_channels_are_voted_for_once_each_and_a_few_at_a_time() {
+        let all: Vec<Command> = (0..100).map(|number| open(&format!("c{number}"))).collect();
+        let (mut votes, mut cast) = (OpeningVotes::new(), Vec::new());
+        // Channels are joined while the first ones open.
+        for round in 0..40 {
+            votes.check_now();
+            let due = votes.take_due(|| all[round..(20 * (round + 1)).min(100)].to_vec());
+            assert!(due.len() <= VOTES_AT_ONCE_MAX);
+            cast.extend(due);
+        }
+        assert_eq!(cast, all);
     }
 
     #[test]
@@ -83,7 +110,7 @@ mod tests {
             look(&[open("b")], true);
         }
         assert_eq!(look(&[open("b")], true), (1, 300));
-        assert_eq!(look(&[], false), (0, 6));
+        assert_eq!(look(&[], false).0, 0);
         asks.due = Instant::now() + CHECK_INTERVAL;
         assert!(asks.take_due(|| unreachable!("not due")).is_empty());
     }

@@ -61,7 +61,7 @@ impl<A: Application> Performer<A> {
             tokio::select! {
                 Some(control) = inputs.control.recv() => {
                     if let Some(body) = application.on_control(control, &self.progress.status()) {
-                        self.request(body);
+                        self.request(vec![body]);
                     }
                 }
                 actions = inputs.durable.recv() => {
@@ -72,7 +72,7 @@ impl<A: Application> Performer<A> {
                 }
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 () = tokio::time::sleep_until(timer) => {
-                    application.on_timer().into_iter().for_each(|body| self.request(body));
+                    self.request(application.on_timer());
                     if retry_at <= Instant::now() {
                         // The local replica offers the requests that it holds to the others.
                         for request in self.own_requests.not_held() {
@@ -81,7 +81,7 @@ impl<A: Application> Performer<A> {
                         retry_at = Instant::now() + RETRY_INTERVAL;
                     }
                     if self.progress.is_wanted() {
-                        self.request(application.no_op());
+                        self.request(vec![application.no_op()]);
                     }
                 }
             }
@@ -133,11 +133,13 @@ impl<A: Application> Performer<A> {
         self.mesh.group()
     }
 
-    /// Submits a request with this replica as the client. If a copy is lost, the replica offers it again from its
+    /// Submits requests with this replica as the client. If a copy is lost, the replica offers it again from its
     /// pending requests.
-    fn request(&mut self, body: Bytes) {
-        let requests = self.own_requests.ask(self.group(), &*self.vote_key, body);
-        self.submit(requests);
+    fn request(&mut self, bodies: Vec<Bytes>) {
+        if !bodies.is_empty() {
+            let requests = self.own_requests.ask_all(self.group(), &*self.vote_key, bodies);
+            self.submit(requests);
+        }
     }
 
     /// Resubmits a request that was acknowledged, and whose session ended before it was ordered.

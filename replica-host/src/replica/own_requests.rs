@@ -57,7 +57,12 @@ impl OwnRequests {
     /// Adds a request, unless too many are unacknowledged. Returns all unacknowledged requests, to be sent to every
     /// replica.
     pub fn ask(&mut self, group: GroupId, key: &dyn Signer, body: Bytes) -> Vec<Sealed<Request>> {
-        if self.not_held.len() < NOT_HELD_MAX {
+        self.ask_all(group, key, vec![body])
+    }
+
+    /// Like [`Self::ask`] for each of these bodies, but returns each request once.
+    pub fn ask_all(&mut self, group: GroupId, key: &dyn Signer, bodies: Vec<Bytes>) -> Vec<Sealed<Request>> {
+        for body in bodies.into_iter().take(NOT_HELD_MAX.saturating_sub(self.not_held.len())) {
             self.add(group, key, body);
         }
         self.not_held.values().cloned().collect()
