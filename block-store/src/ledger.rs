@@ -19,6 +19,7 @@ mod error;
 mod files;
 mod index;
 mod missing;
+mod packed;
 mod pieces;
 mod reading;
 mod recovery;
@@ -48,8 +49,8 @@ pub use self::error::LedgerError;
 use self::files::Files;
 use self::index::Index;
 pub use self::missing::{Link, Missing};
+pub use self::packed::PIECE_BYTES;
 pub use self::pieces::BlockPieces;
-pub use self::pieces::PIECE_BYTES;
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
@@ -132,6 +133,14 @@ impl Ledger {
             damage: OnceLock::new(),
             store_time: Histogram::default(),
         })
+    }
+
+    /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open the
+    /// ledger afterwards.
+    #[must_use]
+    pub fn with_packing(self) -> Self {
+        self.state().files.is_packing = true;
+        self
     }
 
     /// How many blocks are stored.

@@ -143,6 +143,18 @@ impl Unpacker {
     }
 }
 
+/// Does a [`Packer`] find a certificate in these bytes?
+#[must_use]
+pub fn has_certificate(input: &[u8]) -> bool {
+    find_certificate(input, 0).is_some()
+}
+
+/// Appends a packed form of `input` in which nothing is replaced.
+pub fn pack_as_it_is(input: &[u8], output: &mut Vec<u8>) {
+    push_number(output, input.len() as u64);
+    push_literal(output, input);
+}
+
 /// The length that packed bytes announce for their original: at most [`UNPACKED_BYTES_MAX`].
 ///
 /// # Errors

@@ -5,17 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use replica_host::dictionary::UnpackError;
 use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
 
-use super::LedgerError;
 use super::budget::{Budget, Share};
 use super::error::EIO;
-use super::segment::{self, BadRecord, Head, Kind, Position, Record};
+use super::segment::{self, BadRecord, Head, Kind, PACKED_BLOCK, Position, Record};
 use super::summary::{self, Summary};
+use super::{LedgerError, packed};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
 
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub(super) struct Files {
     /// The disk's location, for errors.
     dir: PathBuf,
     segment_bytes: u64,
+    /// Are new blocks packed?
+    pub is_packing: bool,
     head: Head,
     tail: Arc<dyn DiskFile>,
     /// The tail, opened again for syncs outside the lock. The system reports an error once to each open file, and such
@@ -70,6 +74,7 @@ impl Files {
             disk,
             dir,
             segment_bytes,
+            is_packing: false,
             head,
             tail: file,
             tail_len: len,
@@ -88,7 +93,9 @@ impl Files {
         if self.tail_len >= self.segment_bytes {
             self.begin_segment()?;
         }
-        let len = segment::write_record(&*self.tail, self.tail_len, kind, number, &payload)?;
+        let packed = if self.is_packing && kind == Kind::Block { packed::pack(&payload) } else { None };
+        let (tag, stored) = packed.as_ref().map_or((kind as u8, &payload[..]), |packed| (PACKED_BLOCK, packed));
+        let len = segment::write_record(&*self.tail, self.tail_len, tag, number, stored)?;
         // Both fit: the limits bound a segment below 4 GiB.
         let position = Position { segment: self.head.number, offset: self.tail_len as u32, len: len as u32 };
         self.tail_len += len as u64;
@@ -216,22 +223,45 @@ pub(super) fn read_at(file: &dyn DiskFile, path: &Path, position: Position) -> R
     result.map_err(|bad| explain(bad, path, position.offset.into()))
 }
 
-/// Reads the first bytes of a record's payload, unchecked.
+/// Reads the first bytes of a block, unchecked. Those of its header are the same in either form.
 pub(super) fn read_start_at(file: &dyn DiskFile, position: Position, bytes_max: usize) -> Result<Bytes, LedgerError> {
     let payload_bytes = (position.len as usize).saturating_sub(segment::RECORD_OVERHEAD_BYTES);
-    read_part_at(file, position, 0, payload_bytes.min(bytes_max))
+    Ok(read_stored(file, position, 0..payload_bytes.min(bytes_max))?.into())
 }
 
-/// Reads some bytes of a record's payload, unchecked.
+/// Reads some bytes of a block, unchecked.
 pub(super) fn read_part_at(
     file: &dyn DiskFile,
+    path: &Path,
     position: Position,
     start: usize,
     len: usize,
 ) -> Result<Bytes, LedgerError> {
-    let mut part = vec![0; len];
-    file.read_at(u64::from(position.offset) + (segment::RECORD_OVERHEAD_BYTES + start) as u64, &mut part)?;
-    Ok(part.into())
+    let (offset, part) = (u64::from(position.offset), start..start + len);
+    if segment::read_tag(file, offset)? != PACKED_BLOCK {
+        return Ok(read_stored(file, position, part)?.into());
+    }
+    let packed_bytes = (position.len as usize).saturating_sub(segment::RECORD_OVERHEAD_BYTES);
+    match packed::unpack_part(part, packed_bytes, |range| Ok(read_stored(file, position, range)?)) {
+        Ok(bytes) => Ok(bytes.into()),
+        Err(PartError::Disk(error)) => Err(error.into()),
+        Err(PartError::Unpack(_)) => Err(explain(BadRecord::Invalid("its block cannot be unpacked"), path, offset)),
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum PartError {
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Unpack(#[from] UnpackError),
+}
+
+/// Reads some bytes of a record's payload as they are stored.
+fn read_stored(file: &dyn DiskFile, position: Position, range: Range<usize>) -> Result<Vec<u8>, DiskError> {
+    let mut bytes = vec![0; range.len()];
+    file.read_at(u64::from(position.offset) + (segment::RECORD_OVERHEAD_BYTES + range.start) as u64, &mut bytes)?;
+    Ok(bytes)
 }
 
 /// Turns a bad record into the error that names its place.

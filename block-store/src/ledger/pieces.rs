@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::block::StoredBlock;
+use super::packed::PIECE_BYTES;
 use super::response::message_head;
 use super::{Ledger, LedgerError, files};
 
@@ -59,14 +60,11 @@ impl Ledger {
         let mut state = self.state();
         let height = state.index.height();
         let entry = state.index.find(number).ok_or(LedgerError::NotStored { number, height })?;
-        let (file, _) = state.files.file(entry.block.segment)?;
+        let (file, path) = state.files.file(entry.block.segment)?;
         drop(state);
-        files::read_part_at(&*file, entry.block, start, len)
+        files::read_part_at(&*file, &path, entry.block, start, len)
     }
 }
-
-/// The size of a piece. Blocks up to this size are never split.
-pub const PIECE_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -13,6 +13,7 @@ use aws_lc_rs::rand;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
+use super::packed;
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
 /// The first bytes of a segment.
@@ -87,6 +88,9 @@ pub(super) enum Kind {
     Synced = 3,
 }
 
+/// In place of the kind: a record of [`Kind::Block`] whose payload is [`packed`]. Readers get the block itself.
+pub(super) const PACKED_BLOCK: u8 = 4;
+
 /// A record with its payload; `number` as [`Kind`] says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
@@ -103,30 +107,37 @@ pub(super) struct Position {
     pub len: u32,
 }
 
-/// Writes a record and gives its length.
+/// Writes a record and gives its length. `tag` is a [`Kind`] or [`PACKED_BLOCK`].
 pub(super) fn write_record(
     file: &dyn DiskFile,
     offset: u64,
-    kind: Kind,
+    tag: u8,
     number: u64,
     payload: &[u8],
 ) -> Result<usize, DiskError> {
-    let head = record_head(kind, number, payload);
+    let head = record_head(tag, number, payload);
     file.write_parts_at(offset, &[&head, payload])?;
     Ok(head.len() + payload.len())
 }
 
 /// The bytes that precede a record's payload.
-fn record_head(kind: Kind, number: u64, payload: &[u8]) -> [u8; RECORD_OVERHEAD_BYTES] {
+fn record_head(tag: u8, number: u64, payload: &[u8]) -> [u8; RECORD_OVERHEAD_BYTES] {
     let mut head = [0; RECORD_OVERHEAD_BYTES];
     let (mut fields, mut content) = head.split_at_mut(LENGTH_AND_CHECKSUM_BYTES);
-    content.put_u8(kind as u8);
+    content.put_u8(tag);
     content.put_u64(number);
     // The ledger bounds its records, see the limits.
     fields.put_u32((CONTENT_HEAD_BYTES + payload.len()) as u32);
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&head[LENGTH_AND_CHECKSUM_BYTES..]), payload);
     head[4..LENGTH_AND_CHECKSUM_BYTES].copy_from_slice(&checksum.to_be_bytes());
     head
+}
+
+/// Reads the tag of the record at `offset`, unchecked.
+pub(super) fn read_tag(file: &dyn DiskFile, offset: u64) -> Result<u8, DiskError> {
+    let mut tag = [0];
+    file.read_at(offset + LENGTH_AND_CHECKSUM_BYTES as u64, &mut tag)?;
+    Ok(tag[0])
 }
 
 /// Reads the record of `len` bytes at `offset`, which the index says is there.
@@ -273,13 +284,16 @@ fn decode_content(mut content: Bytes, checksum: u32) -> Result<Record, BadRecord
     if crc32c::crc32c(&content) != checksum {
         return Err(BadRecord::Invalid("its checksum is wrong"));
     }
-    let kind = match content.get_u8() {
-        1 => Kind::Block,
+    let (tag, number) = (content.get_u8(), content.get_u64());
+    let kind = match tag {
+        1 | PACKED_BLOCK => Kind::Block,
         2 => Kind::Certificate,
         3 => Kind::Synced,
         kind => return Err(BadRecord::Unknown(kind)),
     };
-    let number = content.get_u64();
+    if tag == PACKED_BLOCK {
+        content = packed::unpack(&content).map_err(|_| BadRecord::Unknown(tag))?.into();
+    }
     Ok(Record { kind, number, payload: content })
 }
 
@@ -308,15 +322,18 @@ mod tests {
     use super::*;
 
     fn encode_record(kind: Kind, number: u64, payload: &[u8]) -> Vec<u8> {
-        [&record_head(kind, number, payload), payload].concat()
+        [&record_head(kind as u8, number, payload), payload].concat()
     }
 
     #[test]
     fn a_record_is_written_where_it_belongs_and_read_back() {
         let file = MemDisk::default().create("one").unwrap();
         let payload = vec![7; 300_000];
-        let len = write_record(&*file, 50, Kind::Block, 3, &payload).unwrap();
-        assert_eq!(write_record(&*file, 50 + len as u64, Kind::Certificate, 4, b"").unwrap(), RECORD_OVERHEAD_BYTES);
+        let len = write_record(&*file, 50, Kind::Block as u8, 3, &payload).unwrap();
+        assert_eq!(
+            write_record(&*file, 50 + len as u64, Kind::Certificate as u8, 4, b"").unwrap(),
+            RECORD_OVERHEAD_BYTES
+        );
         let block = read_record(&*file, 50, len).unwrap();
         assert_eq!(block, Record { kind: Kind::Block, number: 3, payload: payload.into() });
         let next = read_record(&*file, 50 + len as u64, RECORD_OVERHEAD_BYTES).unwrap();

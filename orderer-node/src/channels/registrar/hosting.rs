@@ -83,7 +83,7 @@ pub struct HostingSetup {
 pub struct Hosting {
     setup: HostingSetup,
     /// The highest level that this node consents to.
-    level: Level,
+    pub(super) level: Level,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
     destinations: ChannelDestinations,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use block_store::ledger::{Damage, Ledger};
+use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
@@ -27,7 +28,7 @@ impl Inner {
             let (damage, height) = (found.to_string(), ledger.height());
             tracing::error!(channel = %id, damage, height, "the ledger is damaged; it keeps the blocks before the damage, and the later ones are fetched from other nodes. The damaged files were set aside in {}, under names that begin with {set_aside}", dir.display());
         }
-        Ok(ledger)
+        Ok(if self.hosting.level >= Level::COMPACT { ledger.with_packing() } else { ledger })
     }
 
     /// Prepares these channels from their join blocks and ledgers in parallel, and returns them in the same order.
