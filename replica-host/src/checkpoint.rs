@@ -7,7 +7,7 @@
 //!
 //! A state that is cut by piece takes unchanged chunks from older files, which stay as long as a kept state needs them.
 //! It shares no file with the state before it, so one damaged file never costs both of the newest two. The price is
-//! that each chunk is written twice.
+//! that each chunk is written twice. Each saving also verifies a few reused chunks, so that damage does not add up.
 //!
 //! # What a loss of power leaves behind
 //!
@@ -36,7 +36,7 @@ use bytes::Bytes;
 use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint, split_state};
 use mod_smart::codec::{Reader, Writer};
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
-use mod_smart::{GroupId, InstanceId};
+use mod_smart::{Digest, GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile, unknown_format};
 pub use file::Origin;
@@ -90,6 +90,8 @@ struct Retained {
     certificates: BTreeMap<InstanceId, StableCheckpoint>,
     /// Files in which a chunk could not be read. New states take nothing from them.
     spoiled: BTreeSet<InstanceId>,
+    /// The digest and the file of the chunk that was scrubbed last.
+    scrubbed: Option<(Digest, InstanceId)>,
 }
 
 /// A state whose content was verified once.
@@ -170,7 +172,7 @@ pub struct Found {
 pub struct Opened {
     /// The newest checkpoint that verifies.
     pub newest: Option<Found>,
-    /// Newer ones that do not, and certificates that do not.
+    /// States and certificates that do not, without the files that only remain as sources of chunks.
     pub damaged: Vec<DamagedFile>,
 }
 
@@ -188,7 +190,7 @@ impl CheckpointStore {
                 Err(damaged) => opened.damaged.push(damaged),
             }
         }
-        for instance in store.on_disk(Kind::State)?.into_iter().rev() {
+        for (newer, instance) in store.on_disk(Kind::State)?.into_iter().rev().enumerate() {
             if !store.kept().would_keep_older(instance) {
                 continue;
             }
@@ -196,13 +198,17 @@ impl CheckpointStore {
                 None => store.load_newest(instance).map(|(state, found)| (state, Some(found))),
                 Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
             };
+            // A file that stays for its chunks outlives the files that its own state needs.
+            let is_only_donor = matches!(loaded, Err(Unusable::Defect(Defect::Chunk { .. })))
+                && newer >= KEPT
+                && !store.kept().certificates.contains_key(&instance);
             match store.classify(Kind::State, instance, loaded)? {
                 Ok((state, found)) => {
                     opened.newest = opened.newest.or(found);
                     store.kept().states.insert(instance, state);
                 }
-                Err(damaged) if opened.newest.is_none() => opened.damaged.push(damaged),
-                Err(_) => {}
+                Err(_) if is_only_donor => {}
+                Err(damaged) => opened.damaged.push(damaged),
             }
         }
         if let Some(newest) = &mut opened.newest {
@@ -352,6 +358,7 @@ impl CheckpointStore {
 
     /// Takes chunks from the last state but one, and no file that the last one uses.
     fn lay_out(&self, instance: InstanceId, state: &ChunkedState) -> Result<(Layout, Vec<Bytes>), CheckpointError> {
+        self.scrub();
         let present = self.on_disk(Kind::State)?;
         let kept = self.kept();
         let mut before = kept.states.range(..instance).rev().map(|(_, state)| &*state.layout);
@@ -362,6 +369,25 @@ impl CheckpointStore {
                 && last.is_none_or(|last| !last.files.contains_key(&file))
         };
         Ok(Layout::listed(instance, state, donor, is_usable))
+    }
+
+    /// Verifies the next few reused chunks. A file that fails is spoiled, so the next states write its chunks anew.
+    fn scrub(&self) {
+        let due = self.kept().next_to_scrub();
+        for (layout, index) in due {
+            let holder = layout.places[index as usize].file;
+            let read = file::open_chunks(&*self.disk, holder)
+                .and_then(|file| file.map_or(Ok(None), |file| read_verified(&*file, &layout, index)));
+            let reason = match read {
+                Ok(Some(_)) => continue,
+                Ok(None) => Defect::Chunk { index, file: holder }.to_string(),
+                Err(error) => error.to_string(),
+            };
+            if self.kept().spoiled.insert(holder) {
+                let file = Kind::State.name(holder);
+                tracing::error!(file, reason, "a file of a checkpoint is damaged; its chunks are written anew");
+            }
+        }
     }
 
     fn write_certificate(&self, stable: &StableCheckpoint) -> Result<(), DiskError> {
@@ -411,15 +437,16 @@ impl CheckpointStore {
             Version::Listed => {
                 let mut layout = Layout::decode(instance, bytes)?;
                 layout.files.insert(instance, file.len()?);
-                let mut state = Vec::new();
+                self.measure_files(&mut layout)?;
+                // Reserved once, because growing would hold a large state twice. Places may overlap, so the list alone
+                // could claim any size.
+                let room = layout.manifest.bytes().min(layout.files.values().sum());
+                let mut state = Vec::with_capacity(if loading == Loading::Read { room as usize } else { 0 });
                 for (index, place) in (0..).zip(&layout.places) {
                     let defect = || Defect::Chunk { index, file: place.file };
                     let holder = file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?;
-                    layout.files.insert(place.file, holder.len()?);
                     let chunk = read_verified(&*holder, &layout, index)?.ok_or_else(defect)?;
                     if loading == Loading::Read {
-                        // Only after a chunk has verified, and once: growing would hold a large state twice.
-                        state.reserve_exact(layout.manifest.bytes() as usize - state.len());
                         state.extend_from_slice(&chunk);
                     }
                 }
@@ -430,6 +457,22 @@ impl CheckpointStore {
             return Err(Defect::NotTheQuorums.into());
         }
         Ok((StateFile { file, layout: Arc::new(layout) }, origin, bytes))
+    }
+
+    /// Notes the size of each file that a layout names, and checks that every chunk lies within its file.
+    fn measure_files(&self, layout: &mut Layout) -> Result<(), Unusable> {
+        for (index, place) in (0..).zip(&layout.places) {
+            let defect = || Defect::Chunk { index, file: place.file };
+            let size = match layout.files.get(&place.file) {
+                Some(size) => *size,
+                None => file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?.len()?,
+            };
+            if place.offset.saturating_add(place.bytes.into()) > size {
+                return Err(defect().into());
+            }
+            layout.files.insert(place.file, size);
+        }
+        Ok(())
     }
 
     fn load_newest(&self, instance: InstanceId) -> Result<(StateFile, Found), Unusable> {
@@ -486,6 +529,26 @@ impl Retained {
         self.states.len() < KEPT || may_be_base && self.base().is_none()
     }
 
+    /// The next chunks that kept states take from older files. They take turns in the order of their digests, because
+    /// numbers shift from state to state, and in the order of files the turn might never return to the oldest.
+    fn next_to_scrub(&mut self) -> Vec<(Arc<Layout>, u32)> {
+        let mut reused = BTreeMap::new();
+        for (instance, StateFile { layout, .. }) in &self.states {
+            for (index, (digest, place)) in (0..).zip(layout.manifest.digests().iter().zip(&layout.places)) {
+                if place.file != *instance && !self.spoiled.contains(&place.file) {
+                    reused.insert((*digest, place.file), (layout, index));
+                }
+            }
+        }
+        let done = reused.keys().take_while(|key| Some(**key) <= self.scrubbed).count();
+        let mut due = Vec::new();
+        for (key, (layout, index)) in reused.iter().cycle().skip(done).take(SCRUBBED_PER_SAVE.min(reused.len())) {
+            self.scrubbed = Some(*key);
+            due.push((Arc::clone(layout), *index));
+        }
+        due
+    }
+
     /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
     fn forget_old(&mut self) {
         let base = self.base().map(StableCheckpoint::instance);
@@ -522,6 +585,9 @@ pub const KEPT: usize = CHECKPOINTS_KEPT_MAX;
 /// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its
 /// way here.
 const UNSTABLE_KEPT: usize = KEPT + 2;
+
+/// How many reused chunks each saving verifies: at most 1 MiB to read and hash.
+const SCRUBBED_PER_SAVE: usize = 4;
 
 /// Most bytes of a state: what a manifest can describe.
 pub const BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64;

@@ -73,9 +73,10 @@ fn no_damaged_or_missing_file_costs_both_of_the_newest_states() {
             let (store, opened) = open(&disk);
             let newest = opened.newest.unwrap().checkpoint;
             assert!(store.instances().contains(&InstanceId(5)) != (newest == whole(6)), "{file} belongs to one");
+            let lost = state_name(if newest == whole(6) { 5 } else { 6 });
+            assert!(opened.damaged.iter().any(|it| it.file == lost) || damaged.is_none() && *file == lost, "{file}");
             if newest != whole(6) {
                 assert_eq!(newest, whole(5));
-                assert!(opened.damaged.len() == 1 || damaged.is_none() && *file == state_name(6));
                 fallbacks += 1;
             }
             (7..=8).for_each(|instance| drop(advance(&store, instance).unwrap()));
@@ -96,6 +97,51 @@ fn a_file_that_is_lost_or_found_damaged_while_running_is_not_built_upon() {
         advance(&store, instance).unwrap();
         assert_eq!(served(&store, instance).unwrap(), joined(instance));
     }
+}
+
+#[test]
+fn damage_in_chunks_that_nobody_reads_is_found_and_mended_by_later_savings() {
+    let idle = |instance| SharedCheckpoint { instance: InstanceId(instance), ..queue(1) };
+    for piece in [1, 10, 19] {
+        let disk = MemDisk::default();
+        let (store, _) = open(&disk);
+        let save = |instance| {
+            let manifest = store.save_shared(&idle(instance)).unwrap();
+            store.keep_stable(&certificate_of(InstanceId(instance), &manifest)).unwrap();
+        };
+        (1..=4).for_each(save);
+        for file in [1, 2].map(state_name) {
+            disk.open(&file).unwrap().write_at(piece * PIECE_BYTES as u64, &[0xee]).unwrap();
+        }
+        assert_eq!(open(&disk.duplicate()).1.newest, None);
+        // One round through two copies of 22 chunks, and two savings to replace both.
+        (5..=4 + 44 / SCRUBBED_PER_SAVE as u64 + 2).for_each(save);
+        let (store, opened) = open(&disk);
+        assert_eq!((store.instances().len(), opened.damaged), (2, Vec::new()));
+    }
+}
+
+#[test]
+fn files_that_only_donate_chunks_are_not_reported_when_both_states_are_lost() {
+    let (disk, _) = advanced(6);
+    [1, 2].map(state_name).iter().for_each(|file| disk.remove(file).unwrap());
+    let reported: Vec<_> = open(&disk).1.damaged.into_iter().map(|damaged| damaged.file).collect();
+    assert_eq!(reported, [6, 5].map(state_name));
+    assert!(disk.content(&state_name(4)).is_some());
+}
+
+#[test]
+fn a_place_beyond_its_file_is_refused_before_any_chunk_is_loaded() {
+    let (disk, mut table) = (MemDisk::default(), Writer::default());
+    table.count(2);
+    for bytes in [1, STATE_CHUNK_BYTES as u32] {
+        table.raw(&[0; 32]);
+        table.u64(1);
+        table.u64(0);
+        table.u32(bytes);
+    }
+    Kind::State.write(&disk, GROUP, (InstanceId(1), Origin::Ours), (Version::Listed, &[table.finish()])).unwrap();
+    assert!(open(&disk).1.damaged[0].reason.starts_with("its chunk 1,"));
 }
 
 /// The state after 13 is the first that no longer needs the oldest file.
