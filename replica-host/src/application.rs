@@ -30,9 +30,10 @@ pub trait Application: Send + 'static {
 
     /// The same bytes as pieces that may share memory with the state, which checkpoints use. If they are cut
     /// [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory is not hashed or written
-    /// at each checkpoint. Equal states must then have equal pieces, also after [`Self::restore`].
-    fn shared_snapshot(&self) -> Snapshot {
-        self.snapshot().into()
+    /// at each checkpoint. Equal states must then have equal pieces, also after [`Self::restore`]. Without pieces,
+    /// checkpoints use [`Self::snapshot`].
+    fn shared_snapshot(&self) -> Option<Snapshot> {
+        None
     }
 
     /// Replaces the state by a snapshot that a quorum has signed.

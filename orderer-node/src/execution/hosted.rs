@@ -72,8 +72,8 @@ impl replica_host::Application for OrderingService {
         self.application.snapshot()
     }
 
-    fn shared_snapshot(&self) -> Snapshot {
-        self.application.shared_snapshot()
+    fn shared_snapshot(&self) -> Option<Snapshot> {
+        Some(self.application.shared_snapshot())
     }
 
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use mod_smart::checkpoint::Chunking;
+use mod_smart::checkpoint::{Chunking, Snapshot};
 use mod_smart::{Event, InstanceId, StableCheckpoint};
 use tokio::sync::mpsc;
 
@@ -35,7 +35,8 @@ pub(super) struct PendingCheckpoint<F> {
 impl<F> PendingCheckpoint<F> {
     /// Takes a snapshot of the application now, in its place in the order.
     pub(super) fn now(instance: InstanceId, sessions: Bytes, application: &impl Application<Fault = F>) -> Self {
-        let checkpoint = SharedCheckpoint { instance, sessions, application: application.shared_snapshot() };
+        let snapshot = application.shared_snapshot().unwrap_or_else(|| application.snapshot().into());
+        let checkpoint = SharedCheckpoint { instance, sessions, application: snapshot };
         Self { checkpoint, flushed: application.flush() }
     }
 }
@@ -115,11 +116,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         application: &mut impl Application<Fault = F>,
     ) -> Result<(), F> {
         let instance = stable.instance();
-        application.restore(snapshot.clone())?;
-        // Only the application knows where its pieces begin.
-        let pieces = Some(application.shared_snapshot()).filter(|own| own.chunking == Chunking::ByPiece);
-        let checkpoint =
-            SharedCheckpoint { instance, sessions, application: pieces.unwrap_or_else(|| snapshot.into()) };
+        let checkpoint = SharedCheckpoint { instance, sessions, application: restore(application, snapshot)? };
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
         tokio::spawn(async move {
             if blocking(move || Ok(store.install_shared(&stable, &checkpoint)?), &faults).await.is_some() {
@@ -129,6 +126,13 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
         Ok(())
     }
+}
+
+/// Restores the application, and returns the snapshot in its pieces: only the application knows where they begin.
+fn restore<A: Application>(application: &mut A, snapshot: Bytes) -> Result<Snapshot, A::Fault> {
+    application.restore(snapshot.clone())?;
+    let pieces = application.shared_snapshot().filter(|own| own.chunking == Chunking::ByPiece);
+    Ok(pieces.unwrap_or_else(|| snapshot.into()))
 }
 
 /// Runs `work` on a blocking thread and reports its failure.
@@ -143,4 +147,34 @@ async fn blocking<T: Send + 'static, F: From<HostFault>>(
     };
     faults.report(fault.into());
     None
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    struct WriteOnly;
+
+    impl Application for WriteOnly {
+        type Fault = HostFault;
+        type Control = ();
+
+        async fn deliver(&mut self, _: mod_smart::Decision) -> Result<(), HostFault> {
+            Ok(())
+        }
+
+        fn snapshot(&self) -> Bytes {
+            panic!("the state was serialised")
+        }
+
+        fn restore(&mut self, _: Bytes) -> Result<(), HostFault> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_transferred_state_is_not_serialised_again() {
+        assert_eq!(restore(&mut WriteOnly, "state".into()).unwrap().concat(), "state");
+    }
 }
