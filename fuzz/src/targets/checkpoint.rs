@@ -26,6 +26,7 @@ pub const FILE: Target = Target {
         vec![
             Seed::new("checkpoint", body_of(&found(Origin::Ours))),
             Seed::new("checkpoint-of-others", body_of(&found(Origin::Others))),
+            Seed::new("checkpoint-listed", listed_body_of(&found(Origin::Ours))),
         ]
     },
     heap: Heap::SMALL,
@@ -63,7 +64,10 @@ fn file(input: &[u8]) -> Outcome {
         let [damaged] = &opened.damaged[..] else { panic!("neither good nor damaged") };
         return Outcome::refused(&damaged.reason);
     };
-    assert_eq!(body_of(&found), input, "one checkpoint has one file");
+    // A list of chunks can describe one state in many ways.
+    if input[8..12] != LISTED {
+        assert_eq!(body_of(&found), input, "one checkpoint has one file");
+    }
     assert_eq!(found.stable, None, "nobody has signed it");
     check_kept(&store, &[found.checkpoint]);
     Outcome::accepted(format_args!("a checkpoint, {:?}", found.origin))
@@ -128,8 +132,10 @@ fn damage(input: &[u8]) -> Outcome {
 fn check_kept(store: &CheckpointStore, expected: &[Checkpoint]) {
     assert_eq!(store.instances(), expected.iter().map(|checkpoint| checkpoint.instance).collect::<Vec<_>>());
     for checkpoint in expected {
-        let chunk = store.read_chunk(checkpoint.instance, 0).expect("it was verified");
-        assert_eq!(chunk, Some(join_state(&checkpoint.sessions, &checkpoint.application)), "a chunk of another state");
+        let read = |index: u32| store.read_chunk(checkpoint.instance, index).expect("it was verified");
+        let chunks: Vec<Bytes> = (0..).map_while(read).collect();
+        let state: Vec<u8> = chunks.concat();
+        assert_eq!(state, join_state(&checkpoint.sessions, &checkpoint.application), "chunks of another state");
     }
 }
 
@@ -167,6 +173,24 @@ fn body_of(found: &Found) -> Vec<u8> {
     unsummed(disk.content(&name(STATE, found.checkpoint.instance.0)).expect("it was saved"))
 }
 
+/// The same in format 3, as a list of one chunk. The store writes that format only for states too large for a seed.
+fn listed_body_of(found: &Found) -> Vec<u8> {
+    let whole = body_of(found);
+    let (state, table_bytes) = (&whole[HEAD_BYTES..], 4 + 52);
+    let mut writer = Writer::default();
+    writer.raw(&whole[..8]);
+    writer.raw(&LISTED);
+    writer.raw(&whole[12..HEAD_BYTES - 8]);
+    writer.u64((table_bytes + state.len()) as u64);
+    writer.count(1);
+    writer.raw(&found.manifest.digests()[0].0);
+    writer.u64(found.checkpoint.instance.0);
+    writer.u64((HEAD_BYTES + table_bytes) as u64);
+    writer.u32(state.len() as u32);
+    writer.raw(state);
+    writer.finish().to_vec()
+}
+
 /// Files of our own checkpoints, and of their certificates.
 static SAVED: LazyLock<Files> = LazyLock::new(|| {
     let disk = MemDisk::default();
@@ -199,3 +223,5 @@ const STATE: &str = "checkpoint";
 const STABLE: &str = "stable";
 /// Bytes before the content of either.
 const HEAD_BYTES: usize = 64;
+/// The version field of a state that lists its chunks.
+const LISTED: [u8; 4] = [0, 0, 0, 3];
