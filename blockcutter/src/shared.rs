@@ -21,6 +21,7 @@ pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
         ("batch_requests_accepted_max", core::BATCH_REQUESTS_MAX as u64),
         ("batch_bytes_max", group.batch_bytes_max as u64),
         ("state_chunk_bytes", core::STATE_CHUNK_BYTES as u64),
+        ("state_chunks_max", core::STATE_CHUNKS_MAX as u64),
         ("body_bytes_max", limits::BODY_BYTES_MAX as u64),
         ("commands_max", limits::COMMANDS_MAX as u64),
         ("envelopes_max", limits::ENVELOPES_MAX as u64),
