@@ -247,11 +247,20 @@ impl Ledger {
     fn write_summary(&self) {
         let Some((disk, full)) = self.state().files.take_full() else { return };
         // The next start must come upon damage that a read has found.
-        if self.damage.get().is_some() {
-            return;
+        if self.damage.get().is_none() {
+            self.store_summary(&*disk, &full);
         }
-        if let Err(error) = full.summary.store(&*disk, &full.head, full.len) {
+    }
+
+    fn store_summary(&self, disk: &dyn Disk, full: &files::Full) {
+        if let Err(error) = full.summary.store(disk, &full.head, full.len) {
             tracing::debug!(%error, segment = full.head.number, "the next start reads this segment again");
+        }
+        // A read that found damage meanwhile had no summary to remove.
+        if self.damage.get().is_some()
+            && let Err(error) = summary::forget(disk, full.head.number)
+        {
+            tracing::warn!(%error, "the next start will not notice this damage");
         }
     }
 

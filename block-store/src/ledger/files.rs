@@ -90,7 +90,7 @@ impl Files {
     /// Writes a record; it is durable after the next sync.
     pub fn append(&mut self, kind: Kind, number: u64, payload: Bytes) -> Result<Position, LedgerError> {
         self.refuse_after_failure()?;
-        if self.tail_len >= self.segment_bytes {
+        if self.is_tail_closed() {
             self.begin_segment()?;
         }
         let packed = if self.is_packing && kind == Kind::Block { packed::pack(&payload) } else { None };
@@ -141,9 +141,9 @@ impl Files {
             return Ok(());
         }
         self.synced_len = step.len;
-        // A full segment is synced when it is left, and recovery accepts no torn tail in it. It needs no `Synced`
+        // A closed segment is synced when it is left, and recovery accepts no torn tail in it. It needs no `Synced`
         // record.
-        if self.tail_len >= self.segment_bytes {
+        if self.is_tail_closed() {
             return Ok(());
         }
         let had_appends = self.tail_len > step.len;
@@ -169,15 +169,25 @@ impl Files {
         }
     }
 
+    /// Is the last segment full, or of a format without the packed blocks that are to come?
+    fn is_tail_closed(&self) -> bool {
+        self.tail_len >= self.segment_bytes || self.is_packing && !self.head.is_packed
+    }
+
     fn begin_segment(&mut self) -> Result<(), LedgerError> {
         let synced = self.tail.sync();
         self.note_failure(synced)?;
-        let number = self.head.number + 1;
+        // An empty segment of the wrong format is replaced.
+        let is_kept = self.tail_len > segment::HEAD_BYTES as u64 || self.tail_len >= self.segment_bytes;
+        let number = self.head.number + u32::from(is_kept);
         let path = || self.dir.join(segment::segment_name(number));
         let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
+        let head = Head { is_packed: self.is_packing, ..head };
         let file = segment::create_segment(&*self.disk, &head)?;
         self.tail_for_sync = self.disk.open(&segment::segment_name(number))?;
-        self.full.push(Full { head: self.head, len: self.tail_len, summary: std::mem::take(&mut self.summary) });
+        if is_kept {
+            self.full.push(Full { head: self.head, len: self.tail_len, summary: std::mem::take(&mut self.summary) });
+        }
         self.head = head;
         self.tail = file;
         self.tail_len = segment::HEAD_BYTES as u64;

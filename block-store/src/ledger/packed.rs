@@ -18,7 +18,8 @@ use super::block::HEADER_FIELD_BYTES_MAX;
 /// The size of a piece. Blocks up to this size are never split.
 pub const PIECE_BYTES: usize = 64 * 1024;
 
-/// The packed form of a block, if it saves enough to be worth unpacking.
+/// The packed form of a block, if it saves enough to be worth unpacking. One that would shrink to less than a
+/// sixteenth stays plain: segments are bounded by their stored bytes, and a start unpacks all of the last one.
 pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
     if block.len() > BLOCK_BYTES_MAX || !dictionary::has_certificate(block) {
         return None;
@@ -39,7 +40,7 @@ pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
         }
         note_end(&mut packed, index + 1);
     }
-    (packed.len() < block.len() - block.len() / 16).then_some(packed)
+    (block.len() / 16..block.len() - block.len() / 16).contains(&packed.len()).then_some(packed)
 }
 
 /// The block that [`pack`] was given.
@@ -129,6 +130,7 @@ mod tests {
     use replica_host::disk::{Disk as _, MemDisk};
 
     use super::*;
+    use crate::ledger::segment::segment_name;
     use crate::ledger::{BlockPieces, Ledger, LedgerOptions};
 
     /// Envelopes of three clients, with a stretch of more than a piece that has no certificate.
@@ -177,7 +179,43 @@ mod tests {
             drop(block);
             assert_eq!(std::iter::from_fn(|| pieces.next_piece().unwrap()).collect::<Vec<_>>().concat(), message);
         }
-        assert_eq!(disk.content("blocks-000000.idx").unwrap()[11], 2, "an earlier release must read the segment");
+        assert_eq!(versions(&disk), [1, 2, 2], "an earlier release stops at the head before a packed block");
+    }
+
+    fn versions(disk: &MemDisk) -> Vec<u8> {
+        (0..).map_while(|number| Some(disk.content(&segment_name(number))?[11])).collect()
+    }
+
+    #[test]
+    fn opening_changes_no_format_and_an_empty_plain_segment_is_replaced() {
+        let disk = MemDisk::default();
+        let ledger = open(&disk).with_packing();
+        assert_eq!(versions(&disk), [1]);
+        ledger.append(0, block(0, Bytes::new(), 20).encode_to_vec().into()).unwrap();
+        ledger.sync().unwrap();
+        disk.crash();
+        assert_eq!((open(&disk).height(), versions(&disk)), (1, vec![2]));
+    }
+
+    #[test]
+    fn a_block_that_would_expand_more_than_sixteen_times_stays_plain() {
+        let certificate = format!("-----BEGIN CERTIFICATE-----{}-----END CERTIFICATE-----", "A".repeat(3000));
+        assert!(pack(certificate.repeat(10).as_bytes()).is_some());
+        assert!(pack(certificate.repeat(20).as_bytes()).is_none());
+    }
+
+    #[test]
+    fn damage_that_is_found_while_a_summary_is_written_leaves_none() {
+        let (disk, first) = (MemDisk::default(), block(0, Bytes::new(), 100));
+        let second = block(1, first.header.as_ref().unwrap().hash().to_vec().into(), 1);
+        let ledger = open(&disk);
+        ledger.append(0, first.encode_to_vec().into()).unwrap();
+        ledger.append(1, second.encode_to_vec().into()).unwrap();
+        let (_, full) = ledger.state().files.take_full().unwrap();
+        disk.open("blocks-000000.seg").unwrap().write_at(1000, b"?").unwrap();
+        assert!(ledger.read(0).unwrap_err().is_damage());
+        ledger.store_summary(&disk, &full);
+        assert!(disk.content("blocks-000000.idx").is_none());
     }
 
     #[test]

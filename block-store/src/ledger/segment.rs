@@ -23,6 +23,8 @@ pub(super) struct Head {
     pub number: u32,
     /// Random, so that no client can forge a `Synced` record inside a block.
     pub salt: [u8; SALT_BYTES],
+    /// May the segment hold packed blocks? Its version is 2 then, so that a release without them stops at the head.
+    pub is_packed: bool,
 }
 
 impl Head {
@@ -30,14 +32,14 @@ impl Head {
     pub fn new(number: u32) -> io::Result<Self> {
         let mut salt = [0; SALT_BYTES];
         rand::fill(&mut salt).map_err(|_| io::Error::other("the random generator failed"))?;
-        Ok(Self { number, salt })
+        Ok(Self { number, salt, is_packed: false })
     }
 
     /// The bytes at the start of the file.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES);
         out.put_slice(MAGIC);
-        out.put_u32(FORMAT_VERSION);
+        out.put_u32(if self.is_packed { FORMAT_VERSION } else { PLAIN_VERSION });
         out.put_u32(self.number);
         out.put_slice(&self.salt);
         out.put_u32(crc32c::crc32c(&out));
@@ -53,13 +55,13 @@ impl Head {
             return Err(HeadError::Checksum);
         }
         let version = rest.get_u32();
-        if version != FORMAT_VERSION {
+        if !(PLAIN_VERSION..=FORMAT_VERSION).contains(&version) {
             return Err(HeadError::Version(version));
         }
         let number = rest.get_u32();
         let mut salt = [0; SALT_BYTES];
         rest.copy_to_slice(&mut salt);
-        Ok(Self { number, salt })
+        Ok(Self { number, salt, is_packed: version == FORMAT_VERSION })
     }
 }
 
@@ -302,8 +304,10 @@ const READ_BYTES: usize = 1024 * 1024;
 const PREFIX: &str = "blocks-";
 const SUFFIX: &str = ".seg";
 const MAGIC: &[u8; 8] = b"ordblock";
-/// The only format this program reads and writes.
-pub(super) const FORMAT_VERSION: u32 = 1;
+/// The latest format that this program reads and writes.
+pub(super) const FORMAT_VERSION: u32 = 2;
+/// The format without packed blocks.
+const PLAIN_VERSION: u32 = 1;
 /// Length of [`Head::salt`].
 pub(super) const SALT_BYTES: usize = 16;
 /// Magic, version, number, salt, checksum.

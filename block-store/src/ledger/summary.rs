@@ -9,8 +9,6 @@
 //! u8 whether there are blocks {[32] header hash before the first, [32] header hash of the last; zeros if there is none}
 //! u32 count {u8 kind, u64 number, u32 offset, u32 len}, u32 crc32c of everything before
 //! ```
-//!
-//! The version is 2 if the segment has a packed block. A release without those then reads the segment, and stops.
 
 use bytes::{Buf, BufMut};
 use replica_host::disk::{Disk, DiskError};
@@ -18,14 +16,13 @@ use replica_host::disk::{Disk, DiskError};
 use super::Tip;
 use super::block::decode_header;
 use super::index::Index;
-use super::segment::{Head, Kind, Position, RECORD_OVERHEAD_BYTES, Record, SALT_BYTES};
+use super::segment::{Head, Kind, Position, Record, SALT_BYTES};
 
 /// The records of one segment, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     blocks: Option<Ends>,
     records: Vec<(Kind, u64, Position)>,
-    has_packed: bool,
 }
 
 /// The hashes that chain a segment's blocks to those around them.
@@ -49,7 +46,6 @@ impl Summary {
             let previous_hash = || header.previous_hash[..].try_into().unwrap_or_default();
             self.blocks.get_or_insert_with(|| Ends { previous_hash: previous_hash(), last_hash }).last_hash = last_hash;
         }
-        self.has_packed |= position.len as usize != RECORD_OVERHEAD_BYTES + record.payload.len();
         self.records.push((record.kind, record.number, position));
     }
 
@@ -97,7 +93,7 @@ impl Summary {
     fn encode(&self, head: &Head, segment_bytes: u64) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + ENDS_BYTES + self.records.len() * ENTRY_BYTES + 8);
         out.put_slice(MAGIC);
-        out.put_u32(if self.has_packed { VERSION_PACKED } else { VERSION });
+        out.put_u32(VERSION);
         out.put_slice(&head.salt);
         out.put_u64(segment_bytes);
         out.put_u8(self.blocks.is_some().into());
@@ -122,8 +118,7 @@ impl Summary {
             return None;
         }
         let mut rest = content.strip_prefix(MAGIC)?;
-        let version = rest.get_u32();
-        if ![VERSION, VERSION_PACKED].contains(&version) || rest.strip_prefix(&head.salt)?.get_u64() != segment_bytes {
+        if rest.get_u32() != VERSION || rest.strip_prefix(&head.salt)?.get_u64() != segment_bytes {
             return None;
         }
         rest.advance(SALT_BYTES + 8);
@@ -146,8 +141,7 @@ impl Summary {
             records.push((kind, number, position));
         }
         let holds_blocks = records.iter().any(|(kind, ..)| *kind == Kind::Block);
-        let has_packed = version == VERSION_PACKED;
-        (has_blocks == holds_blocks).then_some(Self { blocks: has_blocks.then_some(ends), records, has_packed })
+        (has_blocks == holds_blocks).then_some(Self { blocks: has_blocks.then_some(ends), records })
     }
 }
 
@@ -162,7 +156,6 @@ fn name(segment: u32) -> String {
 
 const MAGIC: &[u8; 8] = b"ordindex";
 const VERSION: u32 = 1;
-const VERSION_PACKED: u32 = 2;
 const HEAD_BYTES: usize = 8 + 4 + SALT_BYTES + 8;
 const ENDS_BYTES: usize = 1 + 2 * 32;
 const ENTRY_BYTES: usize = 1 + 8 + 4 + 4;

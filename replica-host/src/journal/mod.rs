@@ -81,6 +81,8 @@ pub struct Journal {
     decided: Vec<(InstanceId, Position)>,
     marks: Vec<(InstanceId, u32)>,
     commit: Commit,
+    /// The bytes of `commit` with packed bodies at their full length.
+    uncommitted_bytes: u64,
     is_stopped: bool,
 }
 
@@ -205,6 +207,7 @@ impl Journal {
             decided: Vec::new(),
             marks: Vec::new(),
             commit: Commit::default(),
+            uncommitted_bytes: 0,
             is_stopped: false,
         };
         Ok((journal, replay))
@@ -228,10 +231,10 @@ impl Journal {
         self.options.durability
     }
 
-    /// Bytes appended since the last commit.
+    /// Bytes appended since the last commit. Packed bodies count with their full length.
     #[must_use]
     pub const fn uncommitted_bytes(&self) -> u64 {
-        self.commit.bytes
+        self.uncommitted_bytes
     }
 
     /// Takes a record into the next commit.
@@ -286,6 +289,7 @@ impl Journal {
         self.chain = head.checksum;
         self.commit.records += 1;
         self.commit.bytes += HEAD_BYTES as u64 + u64::from(head.length);
+        self.uncommitted_bytes += (HEAD_BYTES + size) as u64;
         if self.buffer.len() >= BUFFER_BYTES_MAX {
             self.write()?;
         }
@@ -323,6 +327,7 @@ impl Journal {
         for (instance, segment) in self.marks.drain(..) {
             index.on_mark(instance, segment);
         }
+        self.uncommitted_bytes = 0;
         Ok(std::mem::take(&mut self.commit))
     }
 

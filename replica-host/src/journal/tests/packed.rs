@@ -87,3 +87,18 @@ fn a_body_whose_certificate_is_damaged_in_an_earlier_record_is_never_served() {
     let error = served(&journal, 3, usize::MAX).unwrap_err();
     assert!(error.is_damage() && error.to_string().contains("certificate"), "{error}");
 }
+
+#[test]
+fn the_bound_of_a_commit_holds_for_the_full_length() {
+    let (mut packed, ..) = open(&MemDisk::default());
+    let (mut plain, _) =
+        Journal::open(Arc::new(MemDisk::default()), GROUP, JournalOptions::default(), InstanceId(0)).unwrap();
+    for number in 1..=10 {
+        packed.append(&body(number)).unwrap();
+        plain.append(&body(number)).unwrap();
+    }
+    let full = plain.commit().unwrap().bytes;
+    assert_eq!(packed.uncommitted_bytes(), full);
+    assert!(packed.commit().unwrap().bytes < full);
+    assert_eq!(packed.uncommitted_bytes(), 0);
+}

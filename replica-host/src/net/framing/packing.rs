@@ -6,6 +6,10 @@
 //!
 //! A packed frame has the kind [`PACKED`]. Its payload is the kind and payload of the original, packed. Users of the
 //! reader and the writer see only originals, and a reader's bound holds for the original.
+//!
+//! Two bytes can stand for 4 KiB, so a token bucket bounds the work that a sender can cause. Every byte on the wire
+//! earns 32 bytes of originals, and at most 4 MiB can be saved up. A writer sends a frame plain if the bucket does not
+//! cover it; a reader refuses a packed frame then.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::{Frame, FrameError, FrameReader, FrameWriter, LENGTH_BYTES, encode_frame};
-use crate::dictionary::{Packer, Unpacker, unpacked_length};
+use crate::dictionary::{Packer, UNPACKED_BYTES_MAX, UnpackError, Unpacker, unpacked_length};
 
 /// The kind of a packed frame.
 pub const PACKED: u8 = 127;
@@ -33,9 +37,30 @@ pub fn accept<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
 
 fn begin<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>, announcement: Announcement) {
     let peer_unpacks = Arc::new(AtomicBool::new(false));
-    let unpacking = Unpacking { peer_unpacks: Arc::clone(&peer_unpacks), unpacker: Unpacker::default(), position: 0 };
+    let (unpacker, bucket) = (Unpacker::default(), Bucket::FULL);
+    let unpacking = Unpacking { peer_unpacks: Arc::clone(&peer_unpacks), unpacker, position: 0, bucket };
     reader.unpacking = Some(unpacking);
-    writer.packing = Some(Packing { peer_unpacks, announcement, packer: Packer::default(), position: 0 });
+    writer.packing = Some(Packing { peer_unpacks, announcement, packer: Packer::default(), position: 0, bucket });
+}
+
+/// Bytes of originals that may be sent packed now. The reader counts every frame that the writer counts, so its bucket
+/// never holds less.
+#[derive(Clone, Copy, Debug)]
+struct Bucket(usize);
+
+impl Bucket {
+    const FULL: Self = Self(UNPACKED_BYTES_MAX);
+
+    /// Ordinary envelopes expand three to six times.
+    const EXPANSION_MAX: usize = 32;
+
+    fn after_spending(self, original_bytes: usize) -> Option<Self> {
+        self.0.checked_sub(original_bytes).map(Self)
+    }
+
+    fn after_earning(self, payload_bytes: usize) -> Self {
+        Self(self.0.saturating_add(payload_bytes.saturating_mul(Self::EXPANSION_MAX)).min(Self::FULL.0))
+    }
 }
 
 /// The writer's part.
@@ -46,6 +71,7 @@ pub(super) struct Packing {
     packer: Packer,
     /// Packed bytes so far.
     position: u64,
+    bucket: Bucket,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,12 +94,17 @@ impl Packing {
 
     fn pack(&mut self, frame: &[u8]) -> Option<Bytes> {
         let (length, content) = frame.split_first_chunk::<LENGTH_BYTES>()?;
-        let mut packed = Vec::new();
-        if u32::from_be_bytes(*length) as usize != content.len()
-            || !self.packer.pack(content, self.position, &mut packed)
-        {
+        if u32::from_be_bytes(*length) as usize != content.len() {
             return None;
         }
+        let mut packed = Vec::new();
+        // The bucket comes first: packing changes the dictionary, so its result must be sent.
+        let rest = self.bucket.after_spending(content.len());
+        let Some(rest) = rest.filter(|_| self.packer.pack(content, self.position, &mut packed)) else {
+            self.bucket = self.bucket.after_earning(content.len().saturating_sub(1));
+            return None;
+        };
+        self.bucket = rest.after_earning(packed.len());
         self.position += packed.len() as u64;
         Some(encode_frame(PACKED, &[&packed]))
     }
@@ -86,6 +117,7 @@ pub(super) struct Unpacking {
     unpacker: Unpacker,
     /// Packed bytes so far.
     position: u64,
+    bucket: Bucket,
 }
 
 impl Unpacking {
@@ -95,12 +127,15 @@ impl Unpacking {
             self.peer_unpacks.store(true, Ordering::Relaxed);
         }
         if kind != PACKED {
+            self.bucket = self.bucket.after_earning(payload.len());
             return Ok(None);
         }
         let length = unpacked_length(payload)?;
         if length > bytes_max {
             return Err(FrameError::TooLong { length, bytes_max });
         }
+        let rest = self.bucket.after_spending(length).ok_or(UnpackError::Malformed("frames expand too much"))?;
+        self.bucket = rest.after_earning(payload.len());
         let mut content = Vec::new();
         self.unpacker.unpack(payload, self.position, &mut content)?;
         self.position += payload.len() as u64;
@@ -115,7 +150,6 @@ mod tests {
     use std::io::Cursor;
 
     use super::*;
-    use crate::dictionary::UnpackError;
     use crate::dictionary::tests::certificate;
     use crate::net::framing::FRAME_BYTES_MAX;
 
@@ -196,6 +230,29 @@ mod tests {
         acceptor.reader.allow(80_001);
         assert_eq!(acceptor.reader.read_frame().await.unwrap().unwrap().payload, payload);
         dialer.send(&mut acceptor, &payload).await;
+    }
+
+    #[tokio::test]
+    async fn a_writer_stays_within_the_bound_on_expansion_whatever_it_sends() {
+        let (mut dialer, mut acceptor) = agreed().await;
+        let mut is_packed = Vec::new();
+        for seed in [1, 1, 1, 2, 2, 2] {
+            let payload = certificate(seed, 4096).repeat(400);
+            is_packed.push(dialer.send(&mut acceptor, &payload).await < payload.len());
+        }
+        assert_eq!(is_packed, [true, true, false, true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn a_reader_refuses_frames_that_expand_too_much_whatever_came_before() {
+        let (mut dialer, mut acceptor) = agreed().await;
+        dialer.send(&mut acceptor, &vec![0; 1 << 20]).await;
+        let payload = certificate(1, 4096).repeat(600);
+        dialer.send(&mut acceptor, &payload).await;
+        dialer.writer.packing.as_mut().unwrap().bucket = Bucket::FULL;
+        dialer.write(&mut acceptor, &payload).await;
+        let error = acceptor.reader.read_frame().await.unwrap_err();
+        assert!(error.to_string().contains("expand too much"), "{error}");
     }
 
     #[tokio::test]
