@@ -1,5 +1,8 @@
 //! Passes the hints of another member's frontend on to our own (docs/internals/dispatch.md).
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
 use blockcutter::command::{self, Command};

@@ -31,6 +31,7 @@ use tokio::sync::mpsc;
 
 use super::sources::Manners;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
+use crate::client::EnvelopeFactory;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::execution::validator::{BodyValidator, InForce};
@@ -131,6 +132,11 @@ impl World {
     /// Another one, in PEM.
     pub(crate) fn tls_pem_of(&self, organization: usize) -> Bytes {
         self.organizations[organization].issue_tls().1
+    }
+
+    /// Signs as the first consenter, who may write to the channel.
+    pub(crate) fn writer(&self) -> EnvelopeFactory {
+        EnvelopeFactory::load(channel(), &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
     }
 
     /// A configuration as it is after a change, and the entry of the config block that brings it.

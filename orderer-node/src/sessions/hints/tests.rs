@@ -1,0 +1,212 @@
+//! Tests of which hints get from a session to the node's frontend, seen by the requests that reach the replica.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use blockcutter::command::{self, Command};
+use blockcutter::{Configurations, Level, Verification};
+use bytes::Bytes;
+use fabric_channel::{ApplicationOrganizationProfile, OrdererOrganizationProfile};
+use fabric_proto::common::HeaderType;
+use frontend_client::message::{Bodies, RequestAnswer};
+use frontend_shim::links::frame::{Hello, ToFrontend, ToNode, VERSION};
+use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
+use frontend_shim::links::hint::{Abridged, COOPERATES, Hint, reference};
+use frontend_shim::release::Notice;
+use mod_smart::{Answer, Client, Event, Limits, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
+use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, FrameReader};
+use replica_host::tls::identity::TlsIdentity;
+use tokio::io::{AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::channels::catch_up::tests::world::{World, channel};
+use crate::execution::validator::{BodyValidator, InForce};
+use crate::sessions::{Caller, SessionHost, serve};
+
+/// The sessions and the frontend of replica [`ME`]. The test stands in for the replica.
+struct Node {
+    host: Arc<SessionHost>,
+    frontend: FrontendHandle,
+    inbox: mpsc::Receiver<Event>,
+    _in_force: InForce,
+}
+
+/// Another frontend's end of a session.
+struct Session {
+    key: FrontendKey,
+    reader: FrameReader<ReadHalf<DuplexStream>>,
+    writer: WriteHalf<DuplexStream>,
+    /// Has the node said that it takes hints?
+    cooperates: bool,
+}
+
+impl Node {
+    fn start(world: &World, leader: ReplicaId) -> Self {
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
+        // Without an application organisation, anybody satisfies the Writers policy.
+        let (config, _) = world.changed(IN_FORCE, |profile| {
+            let OrdererOrganizationProfile { name, msp, .. } = profile.orderer_organizations[0].clone();
+            let organization = ApplicationOrganizationProfile { name, msp, anchor_peers: Vec::new() };
+            profile.application_organizations.push(organization);
+        });
+        in_force.set(Configurations::from([(channel(), Arc::new(config))]));
+        let (events, inbox) = mpsc::channel(16);
+        let host = Arc::into_inner(world.host(ME.0, &world.ledger())).unwrap();
+        let host = Arc::new(SessionHost { validator, inbox: events, ..host });
+        let frontend = Frontend::start(FrontendSetup {
+            group: (*world.group).clone(),
+            nodes: vec![NodeEndpoint {
+                replica: ME,
+                address: NodeAddress::InProcess(connect(&host, Caller::Embedded)),
+            }],
+            identity: world.tls[ME.index()].clone(),
+            bodies: Bodies::SharedLedger,
+            session_window: Limits::default().session_window,
+        })
+        .unwrap();
+        host.dispatch.set(frontend.dispatch_as(ME, Box::new(move || Some(leader)))).unwrap();
+        Self { host, frontend, inbox, _in_force: in_force }
+    }
+
+    async fn session(&self, caller: &TlsIdentity) -> Session {
+        let (reader, writer) = tokio::io::split(connect(&self.host, Caller::Tls(caller.certificate().clone())));
+        let (key, group) = (FrontendKey::generate().unwrap(), self.host.view.group());
+        let credential = Credential::issue(group, key.id(), caller).unwrap();
+        let mut session = Session { key, reader: FrameReader::new(reader, FRAME_BYTES_MAX), writer, cooperates: false };
+        let terms = Box::new(self.host.parameters.clone());
+        let hello = Hello { version: VERSION, group, credential, bodies: Bodies::SharedLedger, terms };
+        session.send(ToNode::Hello(hello).encode()).await;
+        session.send(Notice::in_session(Level::FIRST).encode()).await;
+        assert_eq!(session.answers().await, []);
+        session
+    }
+
+    async fn next_request(&mut self) -> Sealed<Request> {
+        match timeout(PATIENCE, self.inbox.recv()).await.expect("a request in time") {
+            Some(Event::Request(request)) => request,
+            other => panic!("{other:?} in the place of a request"),
+        }
+    }
+
+    /// The frontend's next request must be its `count`th, and hold this envelope alone.
+    async fn submits_only(&mut self, count: u64, envelope: Bytes) {
+        let request = self.next_request().await;
+        let Request { id, body } = request.value();
+        assert_eq!((id.client, id.sequence), (Client::Frontend(self.frontend.id()), Sequence(count)));
+        assert!(command::decode(body.clone()).unwrap() == [envelopes(IN_FORCE, envelope)], "request {count} differs");
+    }
+}
+
+impl Session {
+    async fn send(&mut self, frame: Bytes) {
+        self.writer.write_all(&frame).await.unwrap();
+    }
+
+    async fn forward(&mut self, commands: &[Command]) {
+        self.send(Hint::Forward(command::encode(commands)).encode()).await;
+    }
+
+    /// What the node answers to all that was sent. It must keep the session.
+    async fn answers(&mut self) -> Vec<RequestAnswer> {
+        self.send(ToNode::Ping(7).encode()).await;
+        let mut answers = Vec::new();
+        loop {
+            let frame = timeout(PATIENCE, self.reader.read_frame()).await.unwrap().unwrap().expect("the session lasts");
+            self.cooperates |= frame.kind == COOPERATES;
+            match (frame.kind < FIRST_NOTICE).then(|| ToFrontend::decode(frame).unwrap()) {
+                Some(ToFrontend::Pong(7)) => return answers,
+                Some(ToFrontend::Answer(answer)) => answers.push(answer),
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends a request abridged by an envelope that the node lacks, and returns the whole one.
+    async fn abridge(&mut self, world: &World) -> Sealed<Request> {
+        let body = |envelope| command::encode(&[envelopes(IN_FORCE, envelope)]);
+        let id = RequestId { client: Client::Frontend(self.key.id()), session: SessionId(5), sequence: Sequence(9) };
+        let request =
+            Request { id, body: body(world.writer().transaction(b"absent")) }.seal(world.group.id(), &self.key);
+        self.send(Hint::Abridged(Abridged::new(&request, body(reference(&[7; 32])))).encode()).await;
+        request
+    }
+}
+
+#[tokio::test]
+async fn hints_of_a_caller_that_is_no_member_are_ignored() {
+    let world = World::new();
+    let mut node = Node::start(&world, ME);
+    let (mut stranger, mut member) = (node.session(&world.tls_of(0)).await, node.session(&world.tls[2]).await);
+    assert!(!stranger.cooperates && member.cooperates);
+    stranger.forward(&[envelopes(IN_FORCE, world.writer().transaction(b"of a stranger"))]).await;
+    stranger.abridge(&world).await;
+    assert_eq!(stranger.answers().await, []);
+
+    let envelope = world.writer().transaction(b"of a member");
+    member.forward(&[envelopes(IN_FORCE, envelope.clone())]).await;
+    node.submits_only(1, envelope).await;
+}
+
+/// The node trusts its own frontend with signatures, so nothing later would stop a forged one.
+#[tokio::test]
+async fn only_envelopes_that_the_configuration_in_force_permits_are_taken_from_a_forward() {
+    let world = World::new();
+    let (mut node, writer) = (Node::start(&world, ME), world.writer());
+    let mut member = node.session(&world.tls[2]).await;
+    // The signature is the last field.
+    let mut forged = writer.transaction(b"forged").to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    let config = writer.envelope(HeaderType::Config, b"config");
+    let config_at = |sequence| Command::Config { channel: channel(), sequence, envelope: config.clone() };
+    let invalid = [
+        envelopes(IN_FORCE, forged.into()),
+        envelopes(IN_FORCE + 1, writer.transaction(b"early")),
+        envelopes(IN_FORCE, config.clone()),
+        config_at(IN_FORCE),
+    ];
+    for command in invalid {
+        member.forward(&[command]).await;
+    }
+    // Validation passes over these, so the envelope beside each is taken. Forwards keep their order.
+    let outdated = [envelopes(IN_FORCE - 1, writer.transaction(b"outdated")), config_at(IN_FORCE - 1)];
+    for (count, command) in (1..).zip(outdated) {
+        let valid = writer.transaction(b"valid");
+        member.forward(&[command, envelopes(IN_FORCE, valid.clone())]).await;
+        node.submits_only(count, valid).await;
+    }
+}
+
+#[tokio::test]
+async fn an_abridged_request_with_a_missing_envelope_gets_overloaded_and_the_whole_one_is_taken() {
+    let world = World::new();
+    let mut node = Node::start(&world, ReplicaId(0));
+    let mut leader = node.session(&world.tls[0]).await;
+    let request = leader.abridge(&world).await;
+    let RequestId { session, sequence, .. } = request.value().id;
+    let overloaded = RequestAnswer { session, sequence, digest: request.digest(), answer: Answer::Overloaded };
+    assert_eq!(leader.answers().await, [overloaded]);
+    assert!(node.inbox.is_empty());
+
+    leader.send(ToNode::Submit(request.bytes().clone()).encode()).await;
+    assert_eq!(node.next_request().await.digest(), request.digest());
+}
+
+fn connect(host: &Arc<SessionHost>, caller: Caller) -> DuplexStream {
+    let ((near, far), hosts) = (tokio::io::duplex(1 << 20), [Arc::clone(host)]);
+    tokio::spawn(async move { serve(&hosts, far, caller).await });
+    near
+}
+
+fn envelopes(sequence: u64, envelope: Bytes) -> Command {
+    Command::Envelopes { channel: channel(), sequence, envelopes: vec![envelope] }
+}
+
+const ME: ReplicaId = ReplicaId(1);
+
+/// The config sequence at the node.
+const IN_FORCE: u64 = 1;
+
+const PATIENCE: Duration = Duration::from_secs(20);
