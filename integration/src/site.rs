@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use block_store::ledger::Heights;
 use bytes::Bytes;
+use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::process::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::operations::status::OrderingReport;
@@ -112,6 +113,16 @@ impl Site {
         let report = self.status(id).await?;
         let groups: Vec<OrderingReport> = serde_json::from_value(section(&report, "ordering")?.clone())?;
         groups.into_iter().next().context("no ordering group")
+    }
+
+    /// What the frontend inside a node has counted since the node started.
+    ///
+    /// # Errors
+    /// It does not answer, or has no frontend.
+    pub async fn frontend(&self, id: NodeId) -> anyhow::Result<FrontendCounters> {
+        let report = self.status(id).await?;
+        let frontends: Vec<FrontendCounters> = serde_json::from_value(section(&report, "frontends")?.clone())?;
+        frontends.into_iter().next().context("no frontend")
     }
 
     /// How many blocks clients of a node can see.

@@ -34,6 +34,9 @@ pub struct FrontendCounters {
     /// Times that an envelope waited for another frontend's request in vain.
     #[serde(default)]
     pub envelopes_overdue: u64,
+    /// Waiting envelopes that were put into an abridged request of the leader.
+    #[serde(default)]
+    pub envelopes_restored: u64,
     /// Requests sent.
     pub requests_sent: u64,
     /// Requests sent again to a node.

@@ -119,7 +119,9 @@ impl Dispatch {
     #[must_use]
     pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.as_mut()?.dispatcher.refer_to((digest, member)).map(|waiting| waiting.order().envelope().clone())
+        let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
+        self.queue.counters().restored.fetch_add(1, Ordering::Relaxed);
+        Some(waiting.order().envelope().clone())
     }
 
     pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {

@@ -311,6 +311,7 @@ impl FrontendHandle {
             envelopes_shared: load(&relay.shared),
             envelopes_forwarded: load(&relay.forwarded),
             envelopes_overdue: load(&relay.overdue),
+            envelopes_restored: load(&relay.restored),
             requests_sent: load(&relay.requests.sent),
             requests_resent: load(&relay.requests.resent),
             nodes: self.0.nodes.iter().map(|node| node.record.snapshot()).collect(),

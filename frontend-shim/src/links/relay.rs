@@ -62,6 +62,7 @@ pub(crate) struct RelayCounters {
     pub(crate) shared: AtomicU64,
     pub(crate) forwarded: AtomicU64,
     pub(crate) overdue: AtomicU64,
+    pub(crate) restored: AtomicU64,
 }
 
 /// What links tell the relay.

@@ -5,9 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
+use bytes::Bytes;
 use fabric_proto::common::Status;
 use orderer_node::client::{BroadcastClient, Endpoint, EnvelopeFactory, Pending};
+use tokio::sync::broadcast;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::{Key, key_of, occurrences};
@@ -15,7 +18,7 @@ use crate::site::{NodeId, Site, wait_until};
 use crate::verifier::VerifiedBlock;
 
 /// One stream to each of the endpoints, opened again when it ends.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Load {
     record: Arc<Mutex<Record>>,
     stop: CancellationToken,
@@ -45,20 +48,36 @@ impl Load {
     /// # Errors
     /// An endpoint has no name.
     pub fn start(site: &Site, ids: &[NodeId], plan: LoadPlan) -> anyhow::Result<Self> {
-        let (record, stop) = (Arc::<Mutex<Record>>::default(), CancellationToken::new());
-        let mut lanes = Vec::new();
+        let mut load = Self::default();
+        load.add_lanes(site, ids, &Supply::Own(site.user().clone(), plan))?;
+        Ok(load)
+    }
+
+    /// Adds a client that sends each of its envelopes to all of these endpoints, as a peer's gateway does. One SUCCESS
+    /// counts as an acknowledgement.
+    ///
+    /// # Errors
+    /// An endpoint has no name.
+    pub fn with_gateway(mut self, site: &Site, ids: &[NodeId], plan: LoadPlan) -> anyhow::Result<Self> {
+        let copies = broadcast::Sender::new(COPIES_WAITING_MAX);
+        self.add_lanes(site, ids, &Supply::Copies(copies.clone()))?;
+        let (mut feed, stop) = (Supply::Own(site.user().clone(), plan).feed(), self.stop.clone());
+        self.lanes.push(tokio::spawn(async move {
+            while let Some(envelope) = stop.run_until_cancelled(feed.next()).await.flatten() {
+                // No stream may be open.
+                drop(copies.send(envelope));
+            }
+        }));
+        Ok(self)
+    }
+
+    fn add_lanes(&mut self, site: &Site, ids: &[NodeId], supply: &Supply) -> anyhow::Result<()> {
         for &id in ids {
-            let lane = Lane {
-                id,
-                endpoint: site.endpoint(id)?,
-                user: site.user().clone(),
-                plan,
-                record: Arc::clone(&record),
-                stop: stop.clone(),
-            };
-            lanes.push(tokio::spawn(lane.run()));
+            let (record, stop) = (Arc::clone(&self.record), self.stop.clone());
+            let lane = Lane { id, endpoint: site.endpoint(id)?, supply: supply.clone(), record, stop };
+            self.lanes.push(tokio::spawn(lane.run()));
         }
-        Ok(Self { record, stop, lanes })
+        Ok(())
     }
 
     /// How many envelopes were answered with SUCCESS so far.
@@ -132,11 +151,53 @@ impl Outcome {
     }
 }
 
+/// Where a lane's envelopes come from.
+#[derive(Clone)]
+enum Supply {
+    Own(EnvelopeFactory, LoadPlan),
+    Copies(broadcast::Sender<Bytes>),
+}
+
+/// The envelopes of one stream.
+enum Feed {
+    Own { user: EnvelopeFactory, plan: LoadPlan, tick: Interval, since: Instant, made: u64 },
+    Copies(broadcast::Receiver<Bytes>),
+}
+
+impl Supply {
+    fn feed(&self) -> Feed {
+        match self {
+            Self::Own(user, plan) => {
+                let mut tick = tokio::time::interval(TICK);
+                tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+                Feed::Own { user: user.clone(), plan: *plan, tick, since: Instant::now(), made: 0 }
+            }
+            Self::Copies(copies) => Feed::Copies(copies.subscribe()),
+        }
+    }
+}
+
+impl Feed {
+    /// Waits until an envelope is due. Cancelling it loses none. `None` if the stream has fallen too far behind.
+    async fn next(&mut self) -> Option<Bytes> {
+        match self {
+            Self::Own { user, plan, tick, since, made } => loop {
+                tick.tick().await;
+                if *made < (since.elapsed().as_secs_f64() * f64::from(plan.rate_per_s)) as u64 {
+                    *made += 1;
+                    tick.reset_immediately();
+                    return Some(user.transaction_of_size(plan.data_bytes));
+                }
+            },
+            Self::Copies(copies) => copies.recv().await.ok(),
+        }
+    }
+}
+
 struct Lane {
     id: NodeId,
     endpoint: Endpoint,
-    user: EnvelopeFactory,
-    plan: LoadPlan,
+    supply: Supply,
     record: Arc<Mutex<Record>>,
     stop: CancellationToken,
 }
@@ -153,23 +214,16 @@ impl Lane {
 
     /// Until the stream ends, or the load.
     async fn drive(&self, client: &BroadcastClient) {
-        let mut answers = JoinSet::new();
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (since, mut sent) = (Instant::now(), 0);
+        let (mut answers, mut feed) = (JoinSet::new(), self.supply.feed());
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 Some(answered) = answers.join_next() => if !matches!(answered, Ok(true)) { break },
-                _ = tick.tick() => {
-                    let due = (since.elapsed().as_secs_f64() * f64::from(self.plan.rate_per_s)) as u64;
-                    // One at a time: what has been answered meanwhile must be taken, and the end noticed.
-                    if sent < due {
-                        sent += 1;
-                        tick.reset_immediately();
-                        let Some(answer) = self.submit(client).await else { break };
-                        answers.spawn(answer);
-                    }
+                // One at a time: what has been answered meanwhile must be taken, and the end noticed.
+                envelope = feed.next() => {
+                    let Some(envelope) = envelope else { break };
+                    let Some(answer) = self.submit(client, envelope).await else { break };
+                    answers.spawn(answer);
                 }
             }
         }
@@ -179,8 +233,11 @@ impl Lane {
     }
 
     /// Sends one envelope. None when the stream or the load has ended.
-    async fn submit(&self, client: &BroadcastClient) -> Option<impl Future<Output = bool> + Send + 'static> {
-        let envelope = self.user.transaction_of_size(self.plan.data_bytes);
+    async fn submit(
+        &self,
+        client: &BroadcastClient,
+        envelope: Bytes,
+    ) -> Option<impl Future<Output = bool> + Send + 'static> {
         let key = key_of(&envelope);
         lock(&self.record).sent.insert(key);
         // A node that does not answer leaves no room for more.
@@ -213,5 +270,6 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
 
 /// How finely the rate is kept.
 const TICK: Duration = Duration::from_millis(5);
+const COPIES_WAITING_MAX: usize = 1024;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 const ANSWERS_AWAITED: Duration = Duration::from_secs(2);

@@ -7,6 +7,7 @@ mod crashes;
 mod fabric_material;
 mod frontends;
 mod garbage;
+mod gateways;
 mod lost_disks;
 mod ordering;
 mod overload;
