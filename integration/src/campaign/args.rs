@@ -52,6 +52,9 @@ struct UpgradeArgs {
     /// Where orderer-node and frontend-shim of the earlier release are [default: this release is both]
     #[arg(long, value_name = "FOLDER")]
     from: Option<PathBuf>,
+    /// Use long timeouts, for a machine so busy that it would replace leaders by itself
+    #[arg(long)]
+    patient: bool,
     #[command(flatten)]
     load: LoadArgs,
 }
@@ -175,8 +178,8 @@ impl CampaignArgs {
                 let settings = WrittenSettings { window, tentative: Some(tentative), ..WrittenSettings::default() };
                 killings(&KillingsPlan { rounds, seed, load: load.plan(), settings }).await
             }
-            Campaign::Upgrade(UpgradeArgs { from, load }) => {
-                upgrade(&UpgradePlan { from, load: load.plan(), is_patient: false }).await
+            Campaign::Upgrade(UpgradeArgs { from, patient, load }) => {
+                upgrade(&UpgradePlan { from, load: load.plan(), is_patient: patient }).await
             }
             Campaign::CatchUp(args) => absent(&args.plan()).await,
             Campaign::Quiet(QuietArgs { minutes, calibration }) => {

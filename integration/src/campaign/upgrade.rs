@@ -1,8 +1,9 @@
 //! A rolling upgrade from an earlier release under load.
 //!
-//! The network is upgraded node by node, rolled back, upgraded again, and raised to the highest level. A standalone
-//! frontend of each release takes load throughout. Checkpoints are frequent, and one must become stable at every node
-//! after each step, which proves that both releases computed the same state, byte for byte.
+//! The network is upgraded node by node, rolled back, upgraded again, raised to the highest level, and restarted once
+//! more to read what that level stores. Each node and a standalone frontend of each release take load throughout, and
+//! two gateways send to all nodes. Checkpoints are frequent, and one must become stable at every node after each step,
+//! which proves that both releases computed the same state, byte for byte.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,7 +29,7 @@ use crate::standalone::StandaloneFrontend;
 pub struct UpgradePlan {
     /// The folder with `orderer-node` and `frontend-shim` of the earlier release. Without one, this release is both.
     pub from: Option<PathBuf>,
-    /// To each node and frontend.
+    /// To each node and frontend, and from one gateway to all nodes.
     pub load: LoadPlan,
     /// For a machine so busy that it would replace leaders by itself.
     pub is_patient: bool,
@@ -58,25 +59,28 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     site.access.extend((site.access.len() as NodeId + 1..).zip(frontends.iter().map(StandaloneFrontend::access)));
     let targets = site.ids();
     figures.note_load(plan.load, targets.len());
-    let (load, watches) = (Load::start(&site, &targets, plan.load)?, Watch::all(&site, &targets)?);
+    let (mut load, watches) = (Load::start(&site, &targets, plan.load)?, Watch::all(&site, &targets)?);
+    let gateways = [plan.load, LARGE].map(|it| format!("{} envelopes/s of {} B", it.rate_per_s, it.data_bytes));
+    figures.note("load to all nodes", gateways.join(", and "));
+    for gateway in [plan.load, LARGE] {
+        load = load.with_gateway(network, &network.ids(), gateway)?;
+    }
     agree_on_a_state(network).await?;
 
-    let rounds = [("upgrade", new, None), ("back", old, None), ("upgrade again", new, None)];
-    for (name, programs, level) in rounds.into_iter().chain([("raise", new, Some(Level::HIGHEST))]) {
-        let (since, mut changes) = (Instant::now(), Vec::new());
-        for id in network.ids() {
-            if let Some(level) = level {
-                ensure!(is_at(network, Level::FIRST).await?, "the level rose without node {id}");
-                network.set_ordering(id, "level", level.0.into())?;
-            }
-            changes.push(restart(network, id, programs).await.with_context(|| format!("{name}, node {id}"))?);
-        }
-        let standalone = watches.iter().rev().take(frontends.len());
-        let gap = standalone.map(|watch| watch.longest_gap(since, Instant::now())).max().unwrap_or_default();
-        figures.note(name, format!("leader changes by restart {changes:?}, at most {gap:.1?} without a block"));
+    let upgrade = Round { name: "upgrade", programs: new, is_new: true, level: None };
+    let back = Round { name: "back", programs: old, is_new: false, level: None };
+    let raise = Round { name: "raise", level: Some(Level::HIGHEST), ..upgrade };
+    let standalone = &watches[watches.len() - frontends.len()..];
+    for round in
+        [upgrade, back, Round { name: "upgrade again", ..upgrade }, raise, Round { name: "read back", ..upgrade }]
+    {
+        let since = Instant::now();
+        let changes = round.run(network).await.context(round.name)?;
+        let gap = standalone.iter().map(|watch| watch.longest_gap(since, Instant::now())).max().unwrap_or_default();
+        figures.note(round.name, format!("leader changes by restart {changes:?}, at most {gap:.1?} without a block"));
     }
-    wait_until("all nodes are at the highest level", async || is_at(network, Level::HIGHEST).await).await?;
-    agree_on_a_state(network).await?;
+    ensure!(is_at(network, Level::HIGHEST).await?, "a restart has lowered the level");
+    figures.note("level", Level::HIGHEST.0.to_string());
     for (frontend, programs) in frontends.iter_mut().zip([new, old]) {
         accuses_nobody(frontend, network).await?;
         frontend.restart_by(&programs.join(FRONTEND))?;
@@ -98,6 +102,42 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     Ok(())
 }
 
+/// A restart of each node in turn.
+#[derive(Clone, Copy)]
+struct Round<'a> {
+    name: &'static str,
+    programs: &'a Path,
+    /// Are they of this release? Then their frontends must share requests.
+    is_new: bool,
+    /// The level that the nodes consent to from now on.
+    level: Option<Level>,
+}
+
+impl Round<'_> {
+    /// Gives how often the leader has changed for each restart.
+    async fn run(self, network: &mut Network) -> anyhow::Result<Vec<u64>> {
+        let mut changes = Vec::new();
+        for id in network.ids() {
+            if let Some(level) = self.level {
+                ensure!(is_at(network, Level::FIRST).await?, "the level rose without node {id}");
+                network.set_ordering(id, "level", level.0.into())?;
+            }
+            changes.push(restart(network, id, self.programs).await.with_context(|| format!("node {id}"))?);
+            if self.is_new {
+                shares_requests(network, id).await?;
+            }
+        }
+        if self.is_new {
+            abridges_requests(network).await?;
+        }
+        if let Some(level) = self.level {
+            wait_until("all nodes are at the new level", async || is_at(network, level).await).await?;
+            agree_on_a_state(network).await?;
+        }
+        Ok(changes)
+    }
+}
+
 async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> anyhow::Result<()> {
     for id in network.ids() {
         network.set_ordering(id, "checkpoint_interval", CHECKPOINT_INTERVAL)?;
@@ -111,7 +151,8 @@ async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> an
     all_linked(network).await
 }
 
-/// Gives how often the leader has changed for it.
+/// Gives how often the leader has changed for it. Once is the limit: a leader's resignation asks for the same regency
+/// as the others' timeouts do, so it adds no change to one that came while it was away.
 async fn restart(network: &mut Network, id: NodeId, programs: &Path) -> anyhow::Result<u64> {
     let ids = network.ids();
     let before = Reign::common(network, &ids, 0).await?.regency;
@@ -138,6 +179,23 @@ async fn agree_on_a_state(site: &Site) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A follower must leave envelopes to the requests of others, whatever their release.
+async fn shares_requests(site: &Site, id: NodeId) -> anyhow::Result<()> {
+    let shares = async || Ok(Reign::at(site, id).await?.leader == id || site.frontend(id).await?.envelopes_shared > 0);
+    wait_until(&format!("node {id} shares the requests of others"), shares).await
+}
+
+async fn abridges_requests(site: &Site) -> anyhow::Result<()> {
+    wait_until("a node has restored an abridged request", async || {
+        let mut restored = 0;
+        for id in site.ids() {
+            restored += site.frontend(id).await?.envelopes_restored;
+        }
+        Ok(restored > 0)
+    })
+    .await
+}
+
 async fn is_at(site: &Site, level: Level) -> anyhow::Result<bool> {
     for id in site.ids() {
         if section(&site.status(id).await?, "levels")?[0]["level"] != level.0 {
@@ -148,7 +206,9 @@ async fn is_at(site: &Site, level: Level) -> anyhow::Result<bool> {
 }
 
 async fn has_no_complaint(network: &Network, id: NodeId) -> anyhow::Result<()> {
-    let (accused, log) = (network.ordering(id).await?.misbehaviour, network.log(id));
+    let (ordering, log) = (network.ordering(id).await?, network.log(id));
+    let (accused, refused) = (ordering.misbehaviour, ordering.requests_refused);
+    ensure!(refused == 0, "all frontends are correct, and node {id} has refused {refused} requests");
     ensure!(accused.is_empty(), "nobody has misbehaved, and node {id} says {accused:?}");
     let complaint = log.lines().find(|line| ["damaged", "garbage", "moved aside"].iter().any(|it| line.contains(it)));
     ensure!(complaint.is_none(), "node {id} says {complaint:?}");
@@ -174,6 +234,9 @@ fn version(programs: &Path) -> anyhow::Result<String> {
 const NODE: &str = "orderer-node";
 const FRONTEND: &str = "frontend-shim";
 const CHECKPOINT_INTERVAL: i64 = 20;
+
+/// Envelopes so large that followers announce each one to the leader.
+const LARGE: LoadPlan = LoadPlan { rate_per_s: 2, data_bytes: 70 << 10 };
 
 /// Long enough for the others to replace a leader, unless they are patient.
 const INSTALLED_IN: Duration = Duration::from_secs(1);
