@@ -72,7 +72,8 @@ fn judged_in_full() -> Figures {
     judged(Verification::Full)
 }
 
-/// blockcutter, fabric-channel: a request body before a replica takes it in. The client's identity is known already.
+/// blockcutter, fabric-channel: a request body before a replica takes it in. The client's identity is known already, and
+/// so is its signature.
 fn judged(verification: Verification) -> Figures {
     let configurations = input::ordering().configurations();
     let body = input::body(vec![input::real(); input::ENVELOPES]);

@@ -25,7 +25,7 @@ pub const TABLE: [Row; 9] = [
     row("bundled", 8, 131630),
     row("sealed", 5, 123390),
     row("judged, frontends trusted", 215, 102856),
-    row("judged in full", 1137, 832240),
+    row("judged in full", 317, 120256),
     row("agreed on by four", 268, 60490),
     row("ordered into a block", 325, 164407),
     row("body of a block read", 8, 130988),
