@@ -111,6 +111,7 @@ mod tests {
         }
         assert_eq!(look(&[open("b")], true), (1, 300));
         assert_eq!(look(&[], false).0, 0);
+        assert_eq!(look(&[open("c")], false), (1, 6), "the long pause of one vote is not passed on to the next");
         asks.due = Instant::now() + CHECK_INTERVAL;
         assert!(asks.take_due(|| unreachable!("not due")).is_empty());
     }
