@@ -2,6 +2,9 @@
 //!
 //! It is bounded in bytes, for each ledger and for all together; the lowest numbers are evicted first. An evicted block
 //! is still found while a stream holds it, so that readers of one old block share it.
+//!
+//! Streams that keep up need only the last few blocks. So the cache is small until readers miss it, and shrinks again
+//! with every block that is added while they do not.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -16,6 +19,8 @@ pub(super) struct Cache {
     /// The size of `newest`.
     bytes: Share,
     bytes_max: usize,
+    /// The size that readers have shown to be useful.
+    bytes_wanted: usize,
     held: BTreeMap<u64, Weak<StoredBlock>>,
     held_checked_at: usize,
 }
@@ -26,6 +31,7 @@ impl Cache {
             newest: BTreeMap::new(),
             bytes: MEMORY.share(),
             bytes_max,
+            bytes_wanted: WANTED_BYTES_MIN,
             held: BTreeMap::new(),
             held_checked_at: HELD_MIN,
         }
@@ -36,18 +42,29 @@ impl Cache {
         newest.or_else(|| self.held.get(&number)?.upgrade())
     }
 
+    /// Notes that this block had to be read from its file.
+    pub fn on_miss(&mut self, block: &StoredBlock) {
+        self.bytes_wanted = (self.bytes_wanted + 2 * block.weight()).min(self.bytes_max);
+    }
+
     /// Inserts a block, replacing any older form of it.
     pub fn insert(&mut self, block: &Arc<StoredBlock>) {
+        self.bytes_wanted = self.bytes_wanted.saturating_sub(block.weight() / SHRINK_RATIO).max(WANTED_BYTES_MIN);
         self.hold(block);
         self.bytes.add(block.weight());
         if let Some(replaced) = self.newest.insert(block.number, Arc::clone(block)) {
             self.bytes.sub(replaced.weight());
         }
-        while (self.bytes.own() > self.bytes_max || self.bytes.is_too_much())
+        while self.is_too_large()
             && let Some((_, oldest)) = self.newest.pop_first()
         {
             self.bytes.sub(oldest.weight());
         }
+    }
+
+    fn is_too_large(&self) -> bool {
+        let has_unwanted = self.bytes.own() > self.bytes_wanted && self.newest.len() > WANTED_BLOCKS_MIN;
+        has_unwanted || self.bytes.own() > self.bytes_max || self.bytes.is_too_much()
     }
 
     /// Keeps a weak reference to the block. Dead references are swept whenever the map has doubled.
@@ -63,6 +80,11 @@ impl Cache {
 
 /// The memory for blocks of all ledgers.
 pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
+/// Kept for streams that never miss: so many bytes or so many blocks, whichever is more.
+const WANTED_BYTES_MIN: usize = 512 << 10;
+const WANTED_BLOCKS_MIN: usize = 16;
+/// Inserted bytes for each byte by which the cache shrinks. Readers that lag evenly then miss about one block in 64.
+const SHRINK_RATIO: usize = 64;
 /// Fewer weak references are not worth a sweep.
 const HELD_MIN: usize = 1024;
 
@@ -95,6 +117,29 @@ mod tests {
         // An old block that is read again does not displace a newer one.
         cache.insert(&block(3, 4_500));
         assert!(cache.find(3).is_none() && cache.find(96).is_some());
+    }
+
+    #[test]
+    fn the_cache_is_as_large_as_its_readers_lag() {
+        let mut cache = Cache::new(64 << 20);
+        let mut numbers = 1_000..;
+        let mut misses_of = |cache: &mut Cache, blocks: usize, lag: u64| {
+            let mut misses = 0;
+            for number in numbers.by_ref().take(blocks) {
+                cache.insert(&block(number, 20_000));
+                if cache.find(number - lag).is_none() {
+                    cache.on_miss(&block(number - lag, 20_000));
+                    misses += 1;
+                }
+            }
+            misses
+        };
+        assert_eq!(misses_of(&mut cache, 200, 0), 0);
+        assert_eq!(cache.newest.len(), WANTED_BLOCKS_MIN);
+        assert!(misses_of(&mut cache, 200, 50) > 0);
+        assert!(misses_of(&mut cache, 200, 50) <= 4, "a reader that lags finds its blocks after a while");
+        misses_of(&mut cache, 8_000, 0);
+        assert_eq!(cache.newest.len(), WANTED_BLOCKS_MIN);
     }
 
     #[test]

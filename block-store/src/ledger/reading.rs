@@ -56,7 +56,10 @@ impl Ledger {
             return Ok(Some(block));
         }
         let block = block.within_message().map_err(|source| LedgerError::Malformed { number, source })?;
-        self.cache().insert(&block);
+        let mut cache = self.cache();
+        cache.on_miss(&block);
+        cache.insert(&block);
+        drop(cache);
         Ok(Some(block))
     }
 
@@ -81,6 +84,7 @@ impl Ledger {
         let (file, path) = state.files.file(entry.block.segment)?;
         let read = files::read_at(&*file, &path, entry.block);
         read.and_then(|record| assemble(number, &record.payload, None))
+            .inspect(|block| self.cache().on_miss(block))
             .inspect_err(|error| self.note_damage(number, error, state))
     }
 

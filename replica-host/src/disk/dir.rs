@@ -5,11 +5,13 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::errno::Errno;
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::uio::pwritev;
 
-use super::{Disk, DiskError, DiskFile};
+use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES};
 
 /// A directory of the file system, held by this process alone.
 #[derive(Debug)]
@@ -56,7 +58,7 @@ impl DirDisk {
     fn open_with(&self, name: &str, options: &OpenOptions) -> Result<Arc<dyn DiskFile>, DiskError> {
         let path = self.root.join(name);
         let file = options.open(&path).map_err(fault("open", &path))?;
-        Ok(Arc::new(DirFile { path, file }))
+        Ok(Arc::new(DirFile { path, file, uncached: AtomicU64::new(0) }))
     }
 }
 
@@ -103,6 +105,24 @@ impl Disk for DirDisk {
 struct DirFile {
     path: PathBuf,
     file: File,
+    /// The offset below which the page cache was told to drop the file.
+    uncached: AtomicU64,
+}
+
+impl DirFile {
+    /// Gives the page cache back what is durable, except the end of the file. It is seldom read again, and the next
+    /// write is cheaper into a page that was just in use than into a new one. Each part is dropped once, so what a
+    /// reader brings back stays.
+    fn uncache(&self) {
+        let Ok(len) = self.len() else { return };
+        let end = len.saturating_sub(CACHED_TAIL_BYTES) / UNCACHED_STEP_BYTES * UNCACHED_STEP_BYTES;
+        let start = self.uncached.fetch_max(end, Ordering::Relaxed);
+        if start < end {
+            // Only advice: the data is safe whether or not it is taken.
+            let _ =
+                posix_fadvise(&self.file, start as i64, (end - start) as i64, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+        }
+    }
 }
 
 impl DiskFile for DirFile {
@@ -142,7 +162,9 @@ impl DiskFile for DirFile {
     }
 
     fn sync(&self) -> Result<(), DiskError> {
-        self.file.sync_data().map_err(fault("sync", &self.path))
+        self.file.sync_data().map_err(fault("sync", &self.path))?;
+        self.uncache();
+        Ok(())
     }
 }
 
@@ -155,3 +177,8 @@ fn fault(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Disk
 }
 
 const LOCK_NAME: &str = "lock";
+
+/// [`write_again`](super::write_again) repairs only what is still cached.
+const CACHED_TAIL_BYTES: u64 = 2 * REWRITTEN_BYTES;
+/// The largest unit of the page cache. One that is cut by the range is not dropped.
+const UNCACHED_STEP_BYTES: u64 = 2 << 20;
