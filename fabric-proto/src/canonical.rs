@@ -83,7 +83,9 @@ fn strip_field<'a>(input: &'a [u8], key: u8, field: &[u8]) -> Option<&'a [u8]> {
     unwritten.put_u8(key);
     prost::encoding::encode_varint(field.len() as u64, &mut unwritten);
     let head_len = OVERHEAD_BYTES_MAX - unwritten.len();
-    input.strip_prefix(&head[..head_len])?.strip_prefix(field)
+    let (content, rest) = input.strip_prefix(&head[..head_len])?.split_at_checked(field.len())?;
+    // A decoded field is usually this very slice of the input.
+    (std::ptr::eq(content, field) || content == field).then_some(rest)
 }
 
 /// Field 1, length-delimited.

@@ -16,17 +16,16 @@ use crate::wire::{self, Field, LENGTH_DELIMITED, Malformed};
 /// # Errors
 /// Go would refuse the bytes too, or the message nests too deeply.
 pub fn decode<M: Message + Default + Name>(bytes: impl Buf + AsRef<[u8]> + Clone) -> Result<M, DecodeError> {
-    let name = (M::PACKAGE, M::NAME);
-    let shape = SHAPES.binary_search_by(|shape| (shape.package, shape.name).cmp(&name)).map(|at| &SHAPES[at]);
+    let shape = const { Shape::of(M::PACKAGE, M::NAME) };
     // Without maps, the generated decoder succeeds only if all wire types match.
-    let decoded = shape.is_ok_and(|shape| !shape.has_maps).then(|| M::decode(bytes.clone()));
+    let decoded = shape.is_some_and(|shape| !shape.has_maps).then(|| M::decode(bytes.clone()));
     if let Some(Ok(message)) = decoded {
         return Ok(message);
     }
     match shape.map(|shape| shape.fit(bytes.as_ref(), 0)) {
-        Ok(Ok(Cow::Owned(fitting))) => M::decode(&fitting[..]),
+        Some(Ok(Cow::Owned(fitting))) => M::decode(&fitting[..]),
         // Field number zero is invalid, so this produces the error. Decoding a map would have hidden it.
-        Ok(Err(Malformed)) => M::decode(&[0][..]),
+        Some(Err(Malformed)) => M::decode(&[0][..]),
         _ => M::decode(bytes),
     }
 }
@@ -54,6 +53,20 @@ enum Form {
 }
 
 impl Shape {
+    /// For the compiler to evaluate: a search at run time costs more than decoding a small message.
+    const fn of(package: &str, name: &str) -> Option<&'static Self> {
+        let mut rest = SHAPES.as_slice();
+        while let [shape, others @ ..] = rest {
+            if is_equal(shape.package.as_bytes(), package.as_bytes())
+                && is_equal(shape.name.as_bytes(), name.as_bytes())
+            {
+                return Some(shape);
+            }
+            rest = others;
+        }
+        None
+    }
+
     /// The same bytes if every known field fits, else a copy of those that do.
     fn fit<'a>(&self, bytes: &'a [u8], depth: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         // Nearly always everything fits, and nothing is copied.
@@ -92,6 +105,14 @@ impl Shape {
             },
         };
         Ok(if fits { Kept::AsItIs } else { Kept::Not })
+    }
+}
+
+/// `==` is not available in constants.
+const fn is_equal(a: &[u8], b: &[u8]) -> bool {
+    match (a, b) {
+        ([a, a_rest @ ..], [b, b_rest @ ..]) => *a == *b && is_equal(a_rest, b_rest),
+        _ => a.len() == b.len(),
     }
 }
 
@@ -134,7 +155,12 @@ mod tests {
 
     #[test]
     fn the_table_knows_every_message_by_its_name() {
-        assert!(SHAPES.is_sorted_by(|a, b| (a.package, a.name) < (b.package, b.name)));
+        assert!(
+            SHAPES
+                .iter()
+                .all(|shape| Shape::of(shape.package, shape.name).is_some_and(|found| std::ptr::eq(found, shape)))
+        );
+        assert!(Shape::of("common", "Envelop").is_none());
         let has_maps = |name: &str| SHAPES.iter().find(|shape| shape.name == name).map(|shape| shape.has_maps);
         assert_eq!(has_maps(Capabilities::NAME), Some(true));
         assert_eq!(has_maps(crate::common::Config::NAME), Some(true), "groups are in it");

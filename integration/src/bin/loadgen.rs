@@ -5,6 +5,11 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use integration::loadgen::{self, Cli, Command};
+use mimalloc::MiMalloc;
+
+/// The load generator shares processors with what it measures, so it should take little.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Exits with 1 when envelopes were lost or delivered twice, or when the load could not be made; with 2 when the
 /// arguments make no sense.
