@@ -28,20 +28,23 @@
 
 mod file;
 mod layout;
+mod loading;
+mod retention;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint, split_state};
-use mod_smart::codec::{Reader, Writer};
+use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint};
+use mod_smart::codec::Writer;
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
-use mod_smart::{Digest, GroupId, InstanceId};
+use mod_smart::{GroupId, InstanceId};
 
-use crate::disk::{Disk, DiskError, DiskFile, unknown_format};
+use crate::disk::{Disk, DiskError, DiskFile};
 pub use file::Origin;
 use file::{Content, Defect, Kind, Unusable, Version};
 use layout::{Layout, TABLE_BYTES_MAX};
+use loading::{Loading, read_verified};
+use retention::Retained;
 
 /// The state of a replica after an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,29 +86,11 @@ pub struct CheckpointStore {
     hashed: Mutex<Option<ChunkedState>>,
 }
 
-/// What is on the disk and known to be good.
-#[derive(Debug, Default)]
-struct Retained {
-    states: BTreeMap<InstanceId, StateFile>,
-    certificates: BTreeMap<InstanceId, StableCheckpoint>,
-    /// Files in which a chunk could not be read. New states take nothing from them.
-    spoiled: BTreeSet<InstanceId>,
-    /// The digest and the file of the chunk that was scrubbed last.
-    scrubbed: Option<(Digest, InstanceId)>,
-}
-
 /// A state whose content was verified once.
 #[derive(Clone, Debug)]
 struct StateFile {
     file: Arc<dyn DiskFile>,
     layout: Arc<Layout>,
-}
-
-/// What a stored state is loaded for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Loading {
-    Read,
-    Verify,
 }
 
 /// Why a checkpoint cannot be written or read.
@@ -371,25 +356,6 @@ impl CheckpointStore {
         Ok(Layout::listed(instance, state, donor, is_usable))
     }
 
-    /// Verifies the next few reused chunks. A file that fails is spoiled, so the next states write its chunks anew.
-    fn scrub(&self) {
-        let due = self.kept().next_to_scrub();
-        for (layout, index) in due {
-            let holder = layout.places[index as usize].file;
-            let read = file::open_chunks(&*self.disk, holder)
-                .and_then(|file| file.map_or(Ok(None), |file| read_verified(&*file, &layout, index)));
-            let reason = match read {
-                Ok(Some(_)) => continue,
-                Ok(None) => Defect::Chunk { index, file: holder }.to_string(),
-                Err(error) => error.to_string(),
-            };
-            if self.kept().spoiled.insert(holder) {
-                let file = Kind::State.name(holder);
-                tracing::error!(file, reason, "a file of a checkpoint is damaged; its chunks are written anew");
-            }
-        }
-    }
-
     fn write_certificate(&self, stable: &StableCheckpoint) -> Result<(), DiskError> {
         let mut writer = Writer::with_capacity(512);
         stable.encode(&mut writer);
@@ -399,180 +365,15 @@ impl CheckpointStore {
         Ok(())
     }
 
-    /// Removes what is neither kept nor newer than what is kept, and what an interrupted saving left behind.
-    fn forget_old(&self) -> Result<(), DiskError> {
-        let mut kept = self.kept();
-        kept.forget_old();
-        let needed: BTreeSet<_> = kept.states.values().flat_map(|state| state.layout.files.keys().copied()).collect();
-        kept.spoiled.retain(|file| needed.contains(file));
-        let (states, certificates): (Vec<_>, Vec<_>) =
-            (kept.states.keys().copied().collect(), kept.certificates.keys().copied().collect());
-        drop(kept);
-        let newest = states.last().copied();
-        let is_kept = |instances: &[InstanceId], at: InstanceId| {
-            instances.contains(&at) || newest.is_none_or(|newest| at > newest)
-        };
-        for file in self.disk.list()? {
-            let state = Kind::State.parse(&file).is_some_and(|at| !is_kept(&states, at) && !needed.contains(&at));
-            let certificate = Kind::Certificate.parse(&file).is_some_and(|at| !certificates.contains(&at));
-            if file::is_left_behind(&file) || state || certificate {
-                self.disk.remove(&file)?;
-            }
-        }
-        Ok(())
-    }
-
     fn on_disk(&self, kind: Kind) -> Result<Vec<InstanceId>, CheckpointError> {
         let mut instances: Vec<InstanceId> = self.disk.list()?.iter().filter_map(|file| kind.parse(file)).collect();
         instances.sort_unstable();
         Ok(instances)
     }
 
-    /// Verifies a state. With [`Loading::Verify`] its bytes may be left out.
-    fn load_state(&self, instance: InstanceId, loading: Loading) -> Result<(StateFile, Origin, Bytes), Unusable> {
-        let Content { file, version, origin, bytes } =
-            Kind::State.read(&*self.disk, self.group, instance, CONTENT_BYTES_MAX)?;
-        let (layout, bytes) = match version {
-            Version::Whole => (Layout::whole(instance, bytes.len(), Manifest::of(&bytes)?), bytes),
-            Version::Listed => {
-                let mut layout = Layout::decode(instance, bytes)?;
-                layout.files.insert(instance, file.len()?);
-                self.measure_files(&mut layout)?;
-                // Reserved once, because growing would hold a large state twice. Places may overlap, so the list alone
-                // could claim any size.
-                let room = layout.manifest.bytes().min(layout.files.values().sum());
-                let mut state = Vec::with_capacity(if loading == Loading::Read { room as usize } else { 0 });
-                for (index, place) in (0..).zip(&layout.places) {
-                    let defect = || Defect::Chunk { index, file: place.file };
-                    let holder = file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?;
-                    let chunk = read_verified(&*holder, &layout, index)?.ok_or_else(defect)?;
-                    if loading == Loading::Read {
-                        state.extend_from_slice(&chunk);
-                    }
-                }
-                (layout, state.into())
-            }
-        };
-        if self.kept().certificates.get(&instance).is_some_and(|stable| stable.digest() != layout.manifest.digest()) {
-            return Err(Defect::NotTheQuorums.into());
-        }
-        Ok((StateFile { file, layout: Arc::new(layout) }, origin, bytes))
-    }
-
-    /// Notes the size of each file that a layout names, and checks that every chunk lies within its file.
-    fn measure_files(&self, layout: &mut Layout) -> Result<(), Unusable> {
-        for (index, place) in (0..).zip(&layout.places) {
-            let defect = || Defect::Chunk { index, file: place.file };
-            let size = match layout.files.get(&place.file) {
-                Some(size) => *size,
-                None => file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?.len()?,
-            };
-            if place.offset.saturating_add(place.bytes.into()) > size {
-                return Err(defect().into());
-            }
-            layout.files.insert(place.file, size);
-        }
-        Ok(())
-    }
-
-    fn load_newest(&self, instance: InstanceId) -> Result<(StateFile, Found), Unusable> {
-        let (state, origin, bytes) = self.load_state(instance, Loading::Read)?;
-        let (sessions, application) = split_state(bytes)?;
-        let (checkpoint, manifest) = (Checkpoint { instance, sessions, application }, state.layout.manifest.clone());
-        Ok((state, Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }))
-    }
-
-    fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
-        let content = Kind::Certificate.read(&*self.disk, self.group, instance, CERTIFICATE_BYTES_MAX)?;
-        let mut reader = Reader::new(content.bytes);
-        let stable = StableCheckpoint::decode(&mut reader)?;
-        reader.finish()?;
-        if stable.instance() != instance {
-            return Err(Defect::Name(stable.instance()).into());
-        }
-        Ok(stable)
-    }
-
-    /// Reports a defective file as damaged. A failing disk, or a file of another group, is an error.
-    fn classify<T>(
-        &self,
-        kind: Kind,
-        instance: InstanceId,
-        loaded: Result<T, Unusable>,
-    ) -> Result<Result<T, DamagedFile>, CheckpointError> {
-        let file = kind.name(instance);
-        match loaded {
-            Ok(loaded) => Ok(Ok(loaded)),
-            Err(Unusable::Defect(defect)) => Ok(Err(DamagedFile { file, reason: defect.to_string() })),
-            Err(Unusable::Unknown(what)) => Err(unknown_format(file, what).into()),
-            Err(Unusable::Disk(error)) => Err(error.into()),
-            Err(Unusable::OtherGroup(found)) => Err(CheckpointError::OtherGroup { file, found, expected: self.group }),
-        }
-    }
-
     fn kept(&self) -> MutexGuard<'_, Retained> {
         lock(&self.kept)
     }
-}
-
-impl Retained {
-    /// The certificate of the newest state that is a quorum's.
-    fn base(&self) -> Option<&StableCheckpoint> {
-        self.states.iter().rev().find_map(|(instance, state)| {
-            self.certificates.get(instance).filter(|stable| stable.digest() == state.layout.manifest.digest())
-        })
-    }
-
-    /// Whether a state that is older than all of these would be kept. If not, its file is at most a source of chunks.
-    fn would_keep_older(&self, instance: InstanceId) -> bool {
-        let may_be_base = self.states.len() < UNSTABLE_KEPT || self.certificates.contains_key(&instance);
-        self.states.len() < KEPT || may_be_base && self.base().is_none()
-    }
-
-    /// The next chunks that kept states take from older files. They take turns in the order of their digests, because
-    /// numbers shift from state to state, and in the order of files the turn might never return to the oldest.
-    fn next_to_scrub(&mut self) -> Vec<(Arc<Layout>, u32)> {
-        let mut reused = BTreeMap::new();
-        for (instance, StateFile { layout, .. }) in &self.states {
-            for (index, (digest, place)) in (0..).zip(layout.manifest.digests().iter().zip(&layout.places)) {
-                if place.file != *instance && !self.spoiled.contains(&place.file) {
-                    reused.insert((*digest, place.file), (layout, index));
-                }
-            }
-        }
-        let done = reused.keys().take_while(|key| Some(**key) <= self.scrubbed).count();
-        let mut due = Vec::new();
-        for (key, (layout, index)) in reused.iter().cycle().skip(done).take(SCRUBBED_PER_SAVE.min(reused.len())) {
-            self.scrubbed = Some(*key);
-            due.push((Arc::clone(layout), *index));
-        }
-        due
-    }
-
-    /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
-    fn forget_old(&mut self) {
-        let base = self.base().map(StableCheckpoint::instance);
-        let mut newer = self.states.len();
-        self.states.retain(|instance, _| {
-            newer -= 1;
-            let may_become_stable = Some(*instance) > base && newer < UNSTABLE_KEPT;
-            newer < KEPT || may_become_stable || Some(*instance) == base
-        });
-        let newest = self.certificates.last_key_value().map(|(instance, _)| *instance);
-        let states = &self.states;
-        self.certificates.retain(|instance, _| states.contains_key(instance) || newest == Some(*instance));
-    }
-}
-
-/// Reads a chunk of a layout from the file that holds it; none if the file is too short or holds other bytes.
-fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
-    let place = layout.places[index as usize];
-    if place.offset.saturating_add(place.bytes.into()) > file.len()? {
-        return Ok(None);
-    }
-    let mut chunk = vec![0; place.bytes as usize];
-    file.read_at(place.offset, &mut chunk)?;
-    Ok(layout.manifest.has(index, &chunk).then_some(chunk))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -582,20 +383,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// How many of the newest good states are always kept: as many as the protocol serves to other replicas.
 pub const KEPT: usize = CHECKPOINTS_KEPT_MAX;
 
-/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its
-/// way here.
-const UNSTABLE_KEPT: usize = KEPT + 2;
-
-/// How many reused chunks each saving verifies: at most 1 MiB to read and hash.
-const SCRUBBED_PER_SAVE: usize = 4;
-
 /// Most bytes of a state: what a manifest can describe.
 pub const BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64;
 
 const CONTENT_BYTES_MAX: u64 = BYTES_MAX + TABLE_BYTES_MAX;
-
-/// Most bytes of a certificate: a signature of every replica, and room.
-const CERTIFICATE_BYTES_MAX: u64 = 64 << 10;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

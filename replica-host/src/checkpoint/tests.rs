@@ -5,6 +5,7 @@ mod pieces;
 use std::io;
 
 use mod_smart::checkpoint::join_state;
+use mod_smart::codec::Reader;
 
 use super::file::HEAD_BYTES;
 use super::*;

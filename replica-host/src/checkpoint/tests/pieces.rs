@@ -1,6 +1,7 @@
 //! Tests of states that are cut by piece and take chunks from older files.
 
 use super::*;
+use crate::checkpoint::retention::SCRUBBED_PER_SAVE;
 
 const PIECE_BYTES: usize = 16 << 10;
 
@@ -192,4 +193,21 @@ fn a_small_state_or_one_with_fixed_chunks_has_the_same_file_whatever_its_pieces_
         CheckpointStore::open(disk, GROUP).unwrap().0.save_shared(&shared).unwrap();
         assert_eq!(std::fs::read(root.path().join(state_name(1))).ok(), plain.content(&state_name(1)));
     }
+}
+
+#[test]
+fn a_stored_state_of_version_3_opens_with_the_chunks_of_an_older_file() {
+    let pieces = |instance: u8| [vec![instance; 100], vec![0xaa; 256 << 10], vec![0xbb; 1000]];
+    let disk = MemDisk::default();
+    for name in [state_name(1), state_name(3), Kind::Certificate.name(InstanceId(3))] {
+        disk.plant(&name, &std::fs::read(format!("tests/data/checkpoint-3/{name}")).unwrap());
+    }
+    let newest = disk.content(&state_name(3)).unwrap();
+    assert!(newest[11] == 3 && newest.len() < 1000, "the large pieces are in the older file");
+    let (store, opened) = open(&disk);
+    let (found, application) = (opened.newest.unwrap(), Bytes::from(pieces(3).concat()));
+    assert_eq!((opened.damaged, found.origin), (vec![], Origin::Ours));
+    assert_eq!(found.stable.unwrap().digest(), found.manifest.digest());
+    assert_eq!(served(&store, 3).unwrap(), join_state(&checkpoint(3).sessions, &application));
+    assert_eq!(found.checkpoint, Checkpoint { application, ..checkpoint(3) });
 }

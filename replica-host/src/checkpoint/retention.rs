@@ -1,0 +1,124 @@
+//! Which checkpoints stay on the disk, and the scrubbing of the chunks that they take from older files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mod_smart::checkpoint::StableCheckpoint;
+use mod_smart::{Digest, InstanceId};
+
+use super::file::{self, Defect, Kind};
+use super::layout::Layout;
+use super::loading::read_verified;
+use super::{CheckpointStore, KEPT, StateFile};
+use crate::disk::DiskError;
+
+/// What is on the disk and known to be good.
+#[derive(Debug, Default)]
+pub(super) struct Retained {
+    pub(super) states: BTreeMap<InstanceId, StateFile>,
+    pub(super) certificates: BTreeMap<InstanceId, StableCheckpoint>,
+    /// Files in which a chunk could not be read. New states take nothing from them.
+    pub(super) spoiled: BTreeSet<InstanceId>,
+    /// The digest and the file of the chunk that was scrubbed last.
+    scrubbed: Option<(Digest, InstanceId)>,
+}
+
+impl CheckpointStore {
+    /// Removes what is neither kept nor newer than what is kept, and what an interrupted saving left behind.
+    pub(super) fn forget_old(&self) -> Result<(), DiskError> {
+        let mut kept = self.kept();
+        kept.forget_old();
+        let needed: BTreeSet<_> = kept.states.values().flat_map(|state| state.layout.files.keys().copied()).collect();
+        kept.spoiled.retain(|file| needed.contains(file));
+        let (states, certificates): (Vec<_>, Vec<_>) =
+            (kept.states.keys().copied().collect(), kept.certificates.keys().copied().collect());
+        drop(kept);
+        let newest = states.last().copied();
+        let is_kept = |instances: &[InstanceId], at: InstanceId| {
+            instances.contains(&at) || newest.is_none_or(|newest| at > newest)
+        };
+        for file in self.disk.list()? {
+            let state = Kind::State.parse(&file).is_some_and(|at| !is_kept(&states, at) && !needed.contains(&at));
+            let certificate = Kind::Certificate.parse(&file).is_some_and(|at| !certificates.contains(&at));
+            if file::is_left_behind(&file) || state || certificate {
+                self.disk.remove(&file)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies the next few reused chunks. A file that fails is spoiled, so the next states write its chunks anew.
+    pub(super) fn scrub(&self) {
+        let due = self.kept().next_to_scrub();
+        for (layout, index) in due {
+            let holder = layout.places[index as usize].file;
+            let read = file::open_chunks(&*self.disk, holder)
+                .and_then(|file| file.map_or(Ok(None), |file| read_verified(&*file, &layout, index)));
+            let reason = match read {
+                Ok(Some(_)) => continue,
+                Ok(None) => Defect::Chunk { index, file: holder }.to_string(),
+                Err(error) => error.to_string(),
+            };
+            if self.kept().spoiled.insert(holder) {
+                let file = Kind::State.name(holder);
+                tracing::error!(file, reason, "a file of a checkpoint is damaged; its chunks are written anew");
+            }
+        }
+    }
+}
+
+impl Retained {
+    /// The certificate of the newest state that is a quorum's.
+    pub(super) fn base(&self) -> Option<&StableCheckpoint> {
+        self.states.iter().rev().find_map(|(instance, state)| {
+            self.certificates.get(instance).filter(|stable| stable.digest() == state.layout.manifest.digest())
+        })
+    }
+
+    /// Whether a state that is older than all of these would be kept. If not, its file is at most a source of chunks.
+    pub(super) fn would_keep_older(&self, instance: InstanceId) -> bool {
+        let may_be_base = self.states.len() < UNSTABLE_KEPT || self.certificates.contains_key(&instance);
+        self.states.len() < KEPT || may_be_base && self.base().is_none()
+    }
+
+    /// The next chunks that kept states take from older files. They take turns in the order of their digests, because
+    /// numbers shift from state to state, and in the order of files the turn might never return to the oldest.
+    fn next_to_scrub(&mut self) -> Vec<(Arc<Layout>, u32)> {
+        let mut reused = BTreeMap::new();
+        for (instance, StateFile { layout, .. }) in &self.states {
+            for (index, (digest, place)) in (0..).zip(layout.manifest.digests().iter().zip(&layout.places)) {
+                if place.file != *instance && !self.spoiled.contains(&place.file) {
+                    reused.insert((*digest, place.file), (layout, index));
+                }
+            }
+        }
+        let done = reused.keys().take_while(|key| Some(**key) <= self.scrubbed).count();
+        let mut due = Vec::new();
+        for (key, (layout, index)) in reused.iter().cycle().skip(done).take(SCRUBBED_PER_SAVE.min(reused.len())) {
+            self.scrubbed = Some(*key);
+            due.push((Arc::clone(layout), *index));
+        }
+        due
+    }
+
+    /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
+    fn forget_old(&mut self) {
+        let base = self.base().map(StableCheckpoint::instance);
+        let mut newer = self.states.len();
+        self.states.retain(|instance, _| {
+            newer -= 1;
+            let may_become_stable = Some(*instance) > base && newer < UNSTABLE_KEPT;
+            newer < KEPT || may_become_stable || Some(*instance) == base
+        });
+        let newest = self.certificates.last_key_value().map(|(instance, _)| *instance);
+        let states = &self.states;
+        self.certificates.retain(|instance, _| states.contains_key(instance) || newest == Some(*instance));
+    }
+}
+
+/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its
+/// way here.
+const UNSTABLE_KEPT: usize = KEPT + 2;
+
+/// How many reused chunks each saving verifies: at most 1 MiB to read and hash.
+pub(super) const SCRUBBED_PER_SAVE: usize = 4;
