@@ -19,7 +19,7 @@ pub enum Event {
     CheckpointTaken {
         /// The instance after which the state was taken.
         instance: InstanceId,
-        /// Manifest of [`crate::checkpoint::join_state`] of the session windows and the application's snapshot.
+        /// Manifest of the [`crate::checkpoint::ChunkedState`] of the session windows and the application's snapshot.
         manifest: Manifest,
     },
     /// The state that [`crate::Action::InstallState`] gave is durable, and the application continues from it.

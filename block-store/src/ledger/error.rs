@@ -31,7 +31,7 @@ pub enum LedgerError {
         dir: PathBuf,
     },
     /// A segment was written by another version of this program.
-    #[error("{}: format version {found}, this program knows version {known}", file.display())]
+    #[error("{}: format version {found}, this program knows versions 1 to {known}", file.display())]
     Version {
         /// The path of the segment file.
         file: PathBuf,

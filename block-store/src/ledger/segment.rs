@@ -5,6 +5,9 @@
 //! from the kind on. After every sync a record of kind `Synced` says up to where the file had become durable. A bad
 //! record past that offset is a torn tail, which a crash may leave. A bad record before it is damage: durable bytes
 //! have changed. The salt, unknown to clients, keeps the content of a block from posing as a `Synced` record.
+//!
+//! Version 1 has the kinds 1 to 3 ([`Kind`]). Version 2 adds kind 4 ([`PACKED_BLOCK`]): a block in its [`packed`] form.
+//! A ledger may have segments of both versions.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;

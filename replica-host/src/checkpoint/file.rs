@@ -58,7 +58,7 @@ pub(super) enum Defect {
     Checksum,
     #[error("it does not begin as such a file")]
     Magic,
-    #[error("its format version is {0}; this program reads version {VERSION}")]
+    #[error("its format version is {0}; this program reads version {VERSION}, and states of version {listed}", listed = Version::Listed as u32)]
     Version(u32),
     #[error("it holds the one after instance {0}")]
     Name(InstanceId),

@@ -55,13 +55,13 @@ pub enum JournalError {
         first: u32,
     },
     /// The journal was written by another version of this program.
-    #[error("{} has format version {found}; this program reads version {expected}", name(*.segment))]
+    #[error("{} has format version {found}; this program reads versions 1 to {expected}", name(*.segment))]
     Version {
         /// Number of the segment.
         segment: u32,
         /// The version it names.
         found: u32,
-        /// The version of this program.
+        /// The newest version that this program reads.
         expected: u32,
     },
     /// The journal belongs to another ordering group.

@@ -275,5 +275,5 @@ fn another_groups_journal_and_another_version_are_refused() {
     bytes[SEGMENT_HEAD_BYTES - 4..SEGMENT_HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
     plant(&disk, 0, &bytes);
     let error = try_open(&disk, JournalOptions::default(), 0).unwrap_err();
-    assert_eq!(error.to_string(), "journal-000000.log has format version 3; this program reads version 2");
+    assert_eq!(error.to_string(), "journal-000000.log has format version 3; this program reads versions 1 to 2");
 }
