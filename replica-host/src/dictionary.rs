@@ -257,9 +257,13 @@ fn take_definition<'a>(rest: &mut &'a [u8]) -> Result<(u32, &'a [u8]), UnpackErr
 }
 
 /// Longer input is not packed. This bounds the memory and the time of one call.
+///
+/// Part of the stored formats and of the link protocol: readers refuse more.
 pub const UNPACKED_BYTES_MAX: usize = 4 << 20;
 
 /// Bytes of certificates that a packer or an unpacker keeps: about 600 with P-256 keys.
+///
+/// Part of the link protocol: both ends must forget at the same point, whatever their releases.
 pub const DICTIONARY_BYTES_MAX: usize = 512 << 10;
 
 /// Most bytes of a definition.
@@ -268,6 +272,8 @@ pub const DEFINITION_BYTES_MAX: usize = DEFINITION_HEAD_BYTES + CERTIFICATE_BYTE
 const DEFINITION_HEAD_BYTES: usize = 6;
 
 /// Shorter and longer ones stay as they are. The lower bound limits the look-ups for each byte, and the entries.
+///
+/// Both are part of the stored formats and of the link protocol: readers refuse a definition of another length.
 const CERTIFICATE_BYTES_MIN: usize = 384;
 const CERTIFICATE_BYTES_MAX: usize = 4096;
 

@@ -263,6 +263,8 @@ fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBl
 }
 
 /// The header's field at the start of a block: a number and two hashes of 32 bytes, with their keys and lengths.
+///
+/// Part of the format: a packed block begins with so many plain bytes.
 pub(super) const HEADER_FIELD_BYTES_MAX: usize = 128;
 
 /// Field 1, length-delimited.

@@ -16,6 +16,8 @@ use replica_host::dictionary::{self, DEFINITION_BYTES_MAX, Packer, UnpackError, 
 use super::block::HEADER_FIELD_BYTES_MAX;
 
 /// The size of a piece. Blocks up to this size are never split.
+///
+/// Part of the format: a stored block does not say how long its pieces are.
 pub const PIECE_BYTES: usize = 64 * 1024;
 
 /// The packed form of a block, if it saves enough to be worth unpacking. One that would shrink to less than a
@@ -180,6 +182,23 @@ mod tests {
             assert_eq!(std::iter::from_fn(|| pieces.next_piece().unwrap()).collect::<Vec<_>>().concat(), message);
         }
         assert_eq!(versions(&disk), [1, 2, 2], "an earlier release stops at the head before a packed block");
+    }
+
+    #[test]
+    fn a_stored_segment_of_version_2_opens_and_its_block_of_two_pieces_is_read_whole_and_in_parts() {
+        let (disk, first) = (MemDisk::default(), block(0, Bytes::new(), 1));
+        let second = block(1, first.header.as_ref().unwrap().hash().to_vec().into(), 62);
+        let stored = std::fs::read("tests/data/ledger-2/blocks-000000.seg").unwrap();
+        disk.plant(&segment_name(0), &stored);
+        assert!(versions(&disk) == [2] && stored.len() < 1 << 16 && second.encoded_len() > 1 << 16);
+        let ledger = Arc::new(open(&disk));
+        for (number, written) in (0..).zip([first, second]) {
+            let block = ledger.read(number).unwrap().unwrap();
+            assert_eq!(block.encoded(), written.encode_to_vec());
+            let (message, mut pieces) = (block.message(), BlockPieces::of(Arc::clone(&ledger), &block));
+            drop(block);
+            assert_eq!(std::iter::from_fn(|| pieces.next_piece().unwrap()).collect::<Vec<_>>().concat(), message);
+        }
     }
 
     fn versions(disk: &MemDisk) -> Vec<u8> {

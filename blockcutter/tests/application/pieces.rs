@@ -6,7 +6,7 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use blockcutter::{Command, Level, Ordering, SkipReason};
 use bytes::Bytes;
 use mod_smart::Manifest;
-use mod_smart::checkpoint::ChunkedState;
+use mod_smart::checkpoint::{ChunkedState, Chunking};
 use sha2::{Digest as _, Sha256};
 
 use crate::world::{Genesis, bftch, envelope, opened, order, order_envelopes, replica, skips};
@@ -61,6 +61,19 @@ fn a_full_memory_has_one_digest_at_level_3_whenever_a_member_was_restored() {
     send(&mut restarted, oldest - 1..oldest + 1);
 }
 
+/// Members of different releases vote on this digest. A change of the bytes or of their chunks needs a new level.
+#[test]
+fn the_digest_of_a_state_of_level_3_is_pinned() {
+    let mut ordering = opened(&Genesis::free().block());
+    raise(&mut ordering, Level::COMPACT);
+    // A page with evicted digests, whole pages, runs and loose digests.
+    send(&mut ordering, 0..FULL + 1003);
+    let state = ChunkedState::new(&Bytes::from_static(b"sessions"), &ordering.shared_snapshot(), None).unwrap();
+    assert_eq!(state.chunking(), Chunking::ByPiece);
+    let digest = state.manifest().digest().0.map(|byte| format!("{byte:02x}")).concat();
+    assert_eq!(digest, "a1428a7b8abb53a9267f17cb0bb66ec309a979be1e430cb5a4c0fc2cdb4e9e99");
+}
+
 #[test]
 fn at_level_3_a_checkpoint_has_few_bytes_that_the_one_before_did_not_share() {
     let mut ordering = opened(&Genesis::free().block());
@@ -84,12 +97,18 @@ fn a_snapshot_of_level_3_with_a_wrong_byte_is_refused_or_is_another_state() {
     send(&mut ordering, 0..130);
     let (snapshot, pieces) = (ordering.snapshot(), ordering.shared_snapshot().pieces);
     assert_eq!((&pieces[1], pieces[2].len()), (ordering.chain(&bftch()).unwrap().config_block(), 128 * 32));
+    // States are compared by their fields, because `successor` itself compares their encodings.
+    let fields = |ordering: &Ordering| format!("{ordering:?}");
+    let (intact, mut others) = (fields(&restored(&ordering)), 0);
+    assert!(fields(&restored(&ordering)) == intact, "equal states have equal fields");
     for at in 0..pieces[0].len() {
         assert!(ordering.successor(snapshot.slice(..snapshot.len() - 1 - at)).is_err());
         let mut damaged = snapshot.to_vec();
         damaged[at] ^= 1;
-        if let Ok(restored) = ordering.successor(damaged.clone().into()) {
-            assert_eq!(restored.snapshot(), damaged);
+        if let Ok(restored) = ordering.successor(damaged.into()) {
+            assert!(fields(&restored) != intact, "byte {at} makes no difference");
+            others += 1;
         }
     }
+    assert!(0 < others && others < pieces[0].len(), "{others} are accepted");
 }

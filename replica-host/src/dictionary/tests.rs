@@ -72,7 +72,7 @@ fn the_packed_form_is_pinned() {
 #[test]
 fn only_certificates_and_input_within_the_bounds_are_packed() {
     let mut stream = Stream::default();
-    let lengths = [CERTIFICATE_BYTES_MIN - 1, CERTIFICATE_BYTES_MIN, CERTIFICATE_BYTES_MAX, CERTIFICATE_BYTES_MAX + 1];
+    let lengths = [383, 384, 4096, 4097];
     assert_eq!(lengths.map(|bytes| stream.send(&certificate(1, bytes)).is_some()), [false, true, true, false]);
     for input in [Vec::new(), vec![7; 5000], BEGIN.repeat(1000), END.repeat(1000)] {
         assert_eq!(stream.send(&input), None);
@@ -99,6 +99,18 @@ fn both_ends_forget_at_the_same_point_and_stay_within_their_bound() {
     }
     assert_eq!(definitions, 4, "once, and once after each of three resets");
     stream.assert_readable_backwards();
+}
+
+#[test]
+fn the_point_of_forgetting_is_the_one_that_other_releases_count_with() {
+    for (total, is_forgotten) in [(512 << 10, false), ((512 << 10) + 1, true)] {
+        let mut stream = Stream::default();
+        let lengths = [4096; 127].into_iter().chain([1000, total - 127 * 4096 - 1000]);
+        for (seed, bytes) in (0..).zip(lengths) {
+            stream.send(&certificate(seed, bytes));
+        }
+        assert_eq!(stream.send(&certificate(0, 4096)).unwrap() > 4096, is_forgotten);
+    }
 }
 
 #[test]

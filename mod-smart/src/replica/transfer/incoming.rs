@@ -201,3 +201,34 @@ impl Incoming {
 
 /// A transfer is stalled after this many chunk timeouts without a chunk.
 const STALLED: u32 = 3;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::checkpoint::CheckpointVote;
+
+    const HELPER: ReplicaId = ReplicaId(1);
+
+    /// The download of a state whose chunks are these single bytes.
+    fn download(instance: u64, chunks: &[u8]) -> Incoming {
+        let digests = chunks.iter().map(|chunk| Manifest::of(&[*chunk]).unwrap().digests()[0]).collect();
+        let manifest = Manifest::new(chunks.len() as u64, digests).unwrap();
+        let vote = CheckpointVote { instance: InstanceId(instance), digest: manifest.digest() };
+        Incoming::new(Time::default(), Duration::from_secs(1), StableCheckpoint::collect(vote, &[]), manifest)
+    }
+
+    #[test]
+    fn chunks_that_only_moved_are_not_fetched_again() {
+        let (now, mut earlier, mut later) = (Time::default(), download(10, b"abc"), download(20, b"bcd"));
+        for (index, chunk) in (0..).zip(b"abc") {
+            assert_eq!(earlier.take(now, HELPER, index, vec![*chunk].into()), Checked::Right);
+        }
+        later.reuse(Some(earlier));
+        later.meet(HELPER);
+        assert_eq!((later.next_questions(now), later.is_complete()), (vec![(HELPER, 2)], false));
+        assert_eq!(later.take(now, HELPER, 2, Bytes::from_static(b"d")), Checked::Right);
+        assert!(later.is_complete());
+        assert_eq!(later.into_state().2, b"bcd"[..]);
+    }
+}

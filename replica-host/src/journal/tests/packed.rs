@@ -14,6 +14,7 @@ mod truncating;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use mod_smart::{InstanceId, Record};
 
 use self::fixture::*;
@@ -101,4 +102,23 @@ fn the_bound_of_a_commit_holds_for_the_full_length() {
     assert_eq!(packed.uncommitted_bytes(), full);
     assert!(packed.commit().unwrap().bytes < full);
     assert_eq!(packed.uncommitted_bytes(), 0);
+}
+
+#[test]
+fn a_stored_segment_of_version_2_opens() {
+    let disk = MemDisk::default();
+    let stored_body = |number: u64| {
+        let text = (number % 2).to_string().repeat(400);
+        let body = format!("{number}-----BEGIN CERTIFICATE-----{text}-----END CERTIFICATE-----{number}");
+        Bytes::from(body)
+    };
+    plant(&disk, 0, &std::fs::read("tests/data/journal-2/journal-000000.log").unwrap());
+    assert_eq!((formats(&disk), memchr::memmem::find_iter(&content(&disk, 0), "BEGIN").count()), (vec![2], 2));
+    let (journal, records, summary) = open(&disk);
+    assert_eq!((records.len(), summary.torn), (8, None));
+    for from in [4, 1] {
+        let batches = journal.reader().read_decisions(InstanceId(from), usize::MAX, usize::MAX).unwrap();
+        let bodies = batches.iter().flat_map(|batch| &batch.requests).map(|request| request.value().body.clone());
+        assert_eq!(bodies.collect::<Vec<_>>(), (from..=4).map(stored_body).collect::<Vec<_>>());
+    }
 }

@@ -52,6 +52,8 @@ impl Bucket {
     const FULL: Self = Self(UNPACKED_BYTES_MAX);
 
     /// Ordinary envelopes expand three to six times.
+    ///
+    /// Part of the link protocol, like the size of a full bucket: a reader with less would refuse a correct writer.
     const EXPANSION_MAX: usize = 32;
 
     fn after_spending(self, original_bytes: usize) -> Option<Self> {
@@ -230,6 +232,11 @@ mod tests {
         acceptor.reader.allow(80_001);
         assert_eq!(acceptor.reader.read_frame().await.unwrap().unwrap().payload, payload);
         dialer.send(&mut acceptor, &payload).await;
+    }
+
+    #[test]
+    fn the_bucket_is_the_one_that_other_releases_count_with() {
+        assert_eq!([1, 1000, usize::MAX].map(|bytes| Bucket(0).after_earning(bytes).0), [32, 32_000, 4 << 20]);
     }
 
     #[tokio::test]
