@@ -3,12 +3,15 @@
 //! The formats are those in the documentation of `replica_host::journal`, its checkpoints and credentials, and
 //! `block_store::ledger`. Marks and salts, which are random there, are fixed here.
 
+use replica_host::journal::Format;
+
 use crate::fixtures::GROUP;
 
 /// A segment of a journal with these payloads, each in a frame of its own and nothing synced.
 #[must_use]
-pub fn journal(payloads: &[&[u8]]) -> Vec<u8> {
-    let head = [&b"bftjrnl\n"[..], &1_u32.to_be_bytes(), &GROUP.0, &0_u32.to_be_bytes(), MARK, &[0; 4]].concat();
+pub fn journal(format: Format, payloads: &[&[u8]]) -> Vec<u8> {
+    let head =
+        [&b"bftjrnl\n"[..], &(format as u32).to_be_bytes(), &GROUP.0, &0_u32.to_be_bytes(), MARK, &[0; 4]].concat();
     let seed = crc32c::crc32c(&head);
     let mut file = [&head[..], &seed.to_be_bytes()].concat();
     let mut previous = 0_u32;

@@ -97,4 +97,5 @@ fn a_hundred_worlds_hold_every_property_and_come_to_rest() {
     summary.check_averages().unwrap();
     assert!(summary.counts.proposals_lost >= campaign.seeds / 10, "leaders forget what they proposed");
     assert!(summary.counts.worlds["level raised"] >= campaign.seeds / 10, "{:?}", summary.counts.worlds);
+    assert!(summary.counts.worlds.contains_key("level raised twice"), "{:?}", summary.counts.worlds);
 }

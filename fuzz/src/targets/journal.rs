@@ -1,5 +1,6 @@
 //! The journal on a disk that returns damaged data.
 
+mod packed;
 mod start;
 
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use mod_smart::{InstanceId, Record};
 use replica_host::disk::{Disk as _, MemDisk};
 use replica_host::journal::limits::RECORD_BYTES_MAX;
-use replica_host::journal::{Journal, JournalError, JournalOptions, Replay, set_aside};
+use replica_host::journal::{Format, Journal, JournalError, JournalOptions, Replay, set_aside};
 
 use super::protocol::records;
 use crate::damage::{Damage, Files, scripts};
@@ -23,7 +24,12 @@ pub const FILE: Target = Target {
     name: "journal_file",
     about: "any bytes as the only segment: opens and goes on, or is named as damaged and left alone",
     run: file,
-    seeds: || vec![Seed::new("two-instances", sealed::journal(&parts_of(&payloads())))],
+    seeds: || {
+        vec![
+            Seed::new("two-instances", sealed::journal(Format::Plain, &parts_of(&payloads()))),
+            Seed::new("packed", sealed::journal(Format::Packed, &parts_of(&packed::payloads()))),
+        ]
+    },
     heap: Heap::LARGE,
     test_runs: 10_000,
 };
@@ -32,7 +38,12 @@ pub const PAYLOADS: Target = Target {
     name: "journal_payloads",
     about: "frames with right checksums around any payloads: what is shown was written",
     run: payloads_in_frames,
-    seeds: || vec![Seed::new("two-instances", sealed::join(&parts_of(&payloads())))],
+    seeds: || {
+        vec![
+            Seed::new("two-instances", sealed::join(&parts_of(&payloads()))),
+            Seed::new("packed", sealed::join(&parts_of(&packed::payloads()))),
+        ]
+    },
     // A decision names its bodies by place and length, and a body of that length is made room for before it is read.
     heap: Heap { base: (6 << 20) + RECORD_BYTES_MAX, per_byte: 96 },
     test_runs: 10_000,
@@ -66,11 +77,13 @@ fn file(input: &[u8]) -> Outcome {
 fn payloads_in_frames(input: &[u8]) -> Outcome {
     let payloads = sealed::parts(input);
     let disk = MemDisk::default();
-    disk.plant("journal-000000.log", &sealed::journal(&payloads));
+    let file = sealed::journal(packed::format_for(&payloads), &payloads);
+    disk.plant("journal-000000.log", &file);
+    let unpacked = packed::records(&file, &payloads);
     // Every payload ends with its record, behind positions of twelve bytes each.
     let is_written = |record: &Record| {
         let encoded = record.encode();
-        payloads.iter().any(|payload| payload.ends_with(&encoded))
+        payloads.iter().any(|payload| payload.ends_with(&encoded)) || unpacked.iter().any(|it| *it == encoded)
     };
     Outcome::from(open_and_go_on(&disk, 1, true).map(|records| {
         assert!(records.iter().all(is_written), "a record that nobody wrote");

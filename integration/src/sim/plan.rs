@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use mod_smart::limits::CLIENTS_MAX;
 use mod_smart::{FaultModel, GroupId, Limits, ReplicaId, View, Voters};
-use replica_host::journal::JournalOptions;
+use replica_host::journal::{Format, JournalOptions};
 
 use super::actors::{self, Make};
 use super::channel::genesis::Writers;
@@ -134,6 +134,8 @@ impl Plan {
             bodies_waiting_max: [4, 100, 10_000][random.usize(..3)],
             bodies_recent_max: [4, 100, 10_000][random.usize(..3)],
             decisions_indexed_max: [4, 100, 10_000][random.usize(..3)],
+            // The choice draws no random number, and leaves the worlds that once failed as they were.
+            format: if matches!(options.seed % 13, 6..=8 | 11..) { Format::Packed } else { Format::Plain },
             ..JournalOptions::default()
         };
         let faults = FaultKind::ALL.iter().copied().filter(|_| random.u8(..3) > 0);

@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
+use blockcutter::Level;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -37,6 +38,7 @@ use self::plan::{Beginning, Oddity, Plan, Step, With};
 use crate::channels::rest::SHORT_REST;
 use crate::clients::Clients;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
+use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {
@@ -86,6 +88,9 @@ impl Life {
             {
                 self.come_late(late, percent).await;
             }
+            if self.plan.rises_before == Some(turn) {
+                self.rise().await;
+            }
             self.take(step, id).await;
             if self.plan.has_short_rest && matches!(step, Step::Move | Step::Replace) {
                 // The next step comes before the old group ends, meanwhile, or afterwards.
@@ -98,6 +103,14 @@ impl Life {
             self.outlast_memories().await;
         }
         self.end().await;
+    }
+
+    /// The nodes consent to the highest level, each with its next start.
+    async fn rise(&mut self) {
+        self.orderers.set(1..=4, LEVEL, &Level::HIGHEST.to_string());
+        for id in self.present() {
+            self.take(Step::Crash, id).await;
+        }
     }
 
     async fn end(&mut self) {

@@ -6,6 +6,7 @@ mod kind;
 mod nemesis;
 mod upgrade;
 
+use blockcutter::Level;
 use blockcutter::level::Members;
 use bytes::Bytes;
 use fastrand::Rng;
@@ -34,10 +35,12 @@ pub(crate) struct Upgrade {
     pub members: Members,
     /// A consent names its member, so one key does for all.
     key: Member,
-    /// Of the members that were upgraded, in their order.
+    /// The levels that the group is to reach, one after the other.
+    levels: &'static [Level],
+    /// To the next level, of the members that were upgraded for it, in their order.
     consents: Vec<Bytes>,
     gone_back: Option<Place>,
-    /// The instance that ordered the first command to rise.
-    raised_by: Option<InstanceId>,
+    /// For each level that was reached, the instance that ordered the first command to rise to it.
+    raised_by: Vec<InstanceId>,
     random: Rng,
 }

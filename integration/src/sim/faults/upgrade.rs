@@ -1,5 +1,7 @@
 //! A rolling upgrade amid the other faults: members of level 1 are replaced one by one, then the level is raised.
 //!
+//! The group rises to level 2, to level 3, or to 2 and after a second round to 3.
+//!
 //! Liars ask for the raise before all have consented. One member may be downgraded after its consent; it stops where
 //! the new level begins, and is upgraded again.
 
@@ -17,6 +19,18 @@ use crate::sim::plan::GROUP;
 use crate::sim::queue::{Happening, Place};
 use crate::sim::world::{Phase, World};
 
+impl Upgrade {
+    fn next_level(&self) -> Option<Level> {
+        self.levels.get(self.raised_by.len()).copied()
+    }
+
+    /// The level at which this instance is executed.
+    fn level_at(&self, at: InstanceId) -> Level {
+        let reached = self.raised_by.iter().zip(self.levels).rfind(|(by, _)| **by < at);
+        reached.map_or(Level::FIRST, |(_, level)| *level)
+    }
+}
+
 impl World {
     /// Two worlds in seven have an upgrade. The choice draws no random number, so it does not affect the other seeds.
     pub fn plan_upgrade(&mut self, seed: u64) -> anyhow::Result<()> {
@@ -26,7 +40,9 @@ impl World {
         let (key, n, mut random) = (Member::orderer()?, self.nodes.len(), Rng::with_seed(seed));
         let members = Members::new(GROUP, vec![Member::orderer_key()?; n]);
         let gone_back = random.bool().then(|| random.usize(..n));
-        self.upgrade = Some(Upgrade { members, key, consents: Vec::new(), gone_back, raised_by: None, random });
+        let levels = PATHS[(seed / 7 % PATHS.len() as u64) as usize];
+        self.upgrade =
+            Some(Upgrade { members, key, levels, consents: Vec::new(), gone_back, raised_by: Vec::new(), random });
         self.queue.after(self.now, Duration::from_secs(1), Happening::Upgrade);
         self.counts.feature("members of two levels");
         Ok(())
@@ -35,9 +51,11 @@ impl World {
     /// Upgrades the next member, and lets a node ask for the new level.
     pub fn upgrade_next(&mut self) {
         let (n, is_time) = (self.nodes.len(), self.phase == Phase::Safety);
-        let Some(upgrade) = self.upgrade.as_mut().filter(|it| is_time && it.raised_by.is_none()) else { return };
-        self.queue.after(self.now, Duration::from_millis(upgrade.random.u64(1..8_000 / n as u64)), Happening::Upgrade);
-        let (level, next, asker) = (Level::HIGHEST, upgrade.consents.len(), upgrade.random.usize(..n));
+        let Some(upgrade) = self.upgrade.as_mut().filter(|_| is_time) else { return };
+        let Some(level) = upgrade.next_level() else { return };
+        let steps = (n * upgrade.levels.len()) as u64;
+        self.queue.after(self.now, Duration::from_millis(upgrade.random.u64(1..8_000 / steps)), Happening::Upgrade);
+        let (next, asker) = (upgrade.consents.len(), upgrade.random.usize(..n));
         if next < n {
             upgrade.consents.push(upgrade.key.signature(&level.consent(GROUP, ReplicaId(next as u16))));
         }
@@ -56,12 +74,13 @@ impl World {
         let (n, is_honest, at) = (self.nodes.len(), self.is_honest(place), decision.instance);
         let Some(upgrade) = self.upgrade.as_mut().filter(|_| is_honest) else { return };
         let commands = decision.requests.iter().flat_map(|request| command::decode(request.value().body.clone()));
-        if upgrade.raised_by.is_none() && commands.flatten().any(|it| matches!(it, Command::RaiseLevel { .. })) {
-            upgrade.raised_by = Some(at);
-            self.counts.feature("level raised");
+        let (next, due, mut is_early) = (upgrade.next_level(), upgrade.level_at(at), false);
+        if commands.flatten().any(|it| matches!(it, Command::RaiseLevel { level, .. } if Some(level) == next)) {
+            is_early = std::mem::take(&mut upgrade.consents).len() < n;
+            upgrade.raised_by.push(at);
+            self.counts.feature(if upgrade.raised_by.len() == 1 { "level raised" } else { "level raised twice" });
         }
-        let due = if upgrade.raised_by.is_some_and(|by| by < at) { Level::HIGHEST } else { Level::FIRST };
-        if upgrade.raised_by.is_some() && upgrade.consents.len() < n {
+        if is_early {
             self.fail("level", format!("instance {at} raises the level, which not every member can execute"));
         } else if level != due {
             self.fail("level", format!("{place} comes to instance {at} at level {level} instead of {due}"));
@@ -70,7 +89,7 @@ impl World {
 
     /// Stops a member whose release lacks the level that this instance needs. It starts again with one that has it.
     pub fn stops_for_level(&mut self, place: Place, at: InstanceId) -> bool {
-        let upgrade = self.upgrade.as_mut().filter(|upgrade| upgrade.raised_by.is_some_and(|by| by <= at));
+        let upgrade = self.upgrade.as_mut().filter(|upgrade| upgrade.raised_by.first().is_some_and(|by| *by <= at));
         let lacks = upgrade.is_some_and(|upgrade| upgrade.gone_back.take_if(|it| *it == place).is_some());
         if lacks {
             self.counts.feature("stopped for lack of a level");
@@ -79,3 +98,6 @@ impl World {
         lacks
     }
 }
+
+/// The levels that a world goes through.
+const PATHS: [&[Level]; 3] = [&[Level::HIGHEST], &[Level::FORGETTING], &[Level::FORGETTING, Level::HIGHEST]];

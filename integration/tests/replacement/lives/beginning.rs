@@ -124,8 +124,8 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
     if plan.has_short_log {
         orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", &SHORT_LOG.to_string());
     }
-    if plan.is_raised {
-        orderers.set(1..=4, LEVEL, &blockcutter::Level::HIGHEST.to_string());
+    if let Some(level) = plan.level {
+        orderers.set(1..=4, LEVEL, &level.to_string());
     }
     if plan.has_short_rest {
         orderers.set(1..=4, REST_TIME, &format!("{SHORT_REST:?}"));

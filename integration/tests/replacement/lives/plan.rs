@@ -1,5 +1,6 @@
 //! Derives a life from its number: the setup of its nodes, the beginning of its channel, its steps.
 
+use blockcutter::Level;
 use fastrand::Rng;
 
 #[derive(Debug)]
@@ -14,8 +15,10 @@ pub struct Plan {
     pub has_short_log: bool,
     /// Is more ordered in the end than a group remembers?
     pub is_long: bool,
-    /// Do all nodes consent to the highest level?
-    pub is_raised: bool,
+    /// The level that all nodes consent to from the beginning, if any.
+    pub level: Option<Level>,
+    /// Before which step they consent to the highest level, one after the other.
+    pub rises_before: Option<usize>,
     /// Do groups without channels end within the life?
     pub has_short_rest: bool,
     /// Each with the node that it concerns.
@@ -120,7 +123,25 @@ impl Plan {
         let has_bystander = number % 5 == 2 && !has_frontend;
         let has_short_log = !is_long && number % 3 != 2;
         let (is_raised, has_short_rest) = (number % 13 > 5, number % 11 > 5);
-        Self { order, oddity, beginning, has_bystander, has_short_log, is_long, is_raised, has_short_rest, steps }
+        // The lives that mutants name are all in the last two cases.
+        let (level, rises_before) = match (is_raised, number % 17) {
+            (true, 2 | 10 | 14 | 16) => (Some(Level::FORGETTING), None),
+            (true, 0 | 7 | 12) => (Some(Level::FORGETTING), Some(STEPS_TAKEN / 2)),
+            (true, _) => (Some(Level::HIGHEST), None),
+            (false, _) => (None, None),
+        };
+        Self {
+            order,
+            oddity,
+            beginning,
+            has_bystander,
+            has_short_log,
+            is_long,
+            level,
+            rises_before,
+            has_short_rest,
+            steps,
+        }
     }
 
     pub const fn is_taken_over(&self) -> bool {
