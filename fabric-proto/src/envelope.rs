@@ -100,7 +100,12 @@ impl Envelope {
 
     /// SHA-256 of the original bytes; computed at each call.
     pub fn digest(&self) -> [u8; 32] {
-        Sha256::digest(&self.bytes).into()
+        Self::digest_of(&self.bytes)
+    }
+
+    /// The same without decoding them.
+    pub fn digest_of(bytes: &[u8]) -> [u8; 32] {
+        Sha256::digest(bytes).into()
     }
 
     /// Checks that the original bytes may go into a block as they are; see [`canonical`].

@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 use fabric_proto::ChannelId;
 use mod_smart::{Digest, ReplicaId, Voters};
 
+use self::backoff::Backoff;
 use self::forwarding::Forwarding;
 use self::gathering::Gathering;
 use self::recent::Recent;
@@ -123,6 +124,8 @@ pub struct Dispatcher<E> {
     holders: Recent<Voters>,
     /// The members whose announcements are worth waiting for.
     announcers: Voters,
+    /// For each member, the pause after it was awaited in vain.
+    announcer_backoffs: Vec<Backoff>,
     sources: Sources,
     traffic: Traffic,
     waiting: WaitingEnvelopes<E>,
@@ -157,6 +160,7 @@ impl<E: Envelope> Dispatcher<E> {
             recent: Recent::new(RECENT_ENVELOPES),
             holders: Recent::new(RECENT_ENVELOPES / 8),
             announcers: Voters::NONE,
+            announcer_backoffs: vec![Backoff::default(); members],
             sources: Sources::default(),
             traffic: Traffic::default(),
             waiting: WaitingEnvelopes::new(),
@@ -170,7 +174,7 @@ impl<E: Envelope> Dispatcher<E> {
     pub fn follow(&mut self, leader: Leader, now: Instant, outlet: &mut impl Outlet<E>) {
         if std::mem::replace(&mut self.leader, leader) != leader {
             self.flush(now, outlet);
-            self.forwarding.backoff = backoff::Backoff::default();
+            self.forwarding.backoff = Backoff::default();
         }
     }
 
@@ -179,6 +183,13 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered(now, outlet);
         self.forwarding.deferred.clear();
         while let Some((digest, _)) = self.waiting.oldest() {
+            self.stop_waiting(Some(digest), now, outlet);
+        }
+    }
+
+    /// Submits the envelopes of this channel that wait.
+    pub fn flush_channel(&mut self, channel: &ChannelId, now: Instant, outlet: &mut impl Outlet<E>) {
+        for digest in self.waiting.by_age(|envelope| envelope.channel() == channel) {
             self.stop_waiting(Some(digest), now, outlet);
         }
     }
@@ -274,7 +285,9 @@ impl<E: Envelope> Dispatcher<E> {
         if self.leader != Leader::Own {
             return;
         }
-        self.announcers.insert(member);
+        if self.announcer_backoffs.get(member.index()).is_some_and(|backoff| backoff.is_over(now)) {
+            self.announcers.insert(member);
+        }
         for digest in digests {
             let mut holders = self.holders.get(digest).unwrap_or_default();
             if holders.is_empty()
@@ -313,7 +326,7 @@ impl<E: Envelope> Dispatcher<E> {
             }
         }
         if !is_ordered {
-            self.traffic.on_request(request, channel, amount, now);
+            self.traffic.on_request((request, digests.is_empty()), channel, amount, now);
             self.submit_gathered_if_due(Some(channel), now, outlet);
         }
     }
@@ -466,7 +479,12 @@ impl<E: Envelope> Dispatcher<E> {
     fn submit_gathered(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
         for (digest, source) in &self.gathering.awaited {
             match self.holders.get(digest) {
-                Some(holders) => self.announcers = holders,
+                Some(holders) => {
+                    for late in self.announcers.iter().filter(|member| !holders.contains(*member)) {
+                        self.announcer_backoffs[late.index()].on_failed(now);
+                    }
+                    self.announcers = Voters::from_bits(self.announcers.bits() & holders.bits());
+                }
                 None => self.sources.on_missed(*source, now),
             }
         }

@@ -42,7 +42,7 @@ pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
 /// See [`PATIENCE_PER_MIB`].
 pub const PATIENCE_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
 
-/// Envelopes are forwarded only if the fastest recent decision took no longer: the members are near each other.
+/// Envelopes are forwarded only if the fastest of this frontend's recent requests took no longer: the leader is near.
 pub const FORWARD_DECISION_MAX: Duration = Duration::from_millis(15);
 
 /// The most that forwarding adds to what the leader sends.

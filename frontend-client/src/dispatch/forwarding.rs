@@ -73,7 +73,7 @@ impl Forwarding {
             && self.heavy_until.is_none_or(|until| now >= until)
             && self.backoff.is_over(now)
             && traffic.is_busy(now)
-            && traffic.decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
+            && traffic.own_decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
     }
 
     /// Counts a member's envelope, and says whether a correct member could have forwarded it. Its periods are not ours,

@@ -30,20 +30,19 @@ impl<V: Copy> Recent<V> {
         set.entries[set.find(digest)?].map(|(_, value)| value)
     }
 
-    /// Sets the value, and returns the one before.
-    pub(super) fn insert(&mut self, digest: EnvelopeDigest, value: V) -> Option<V> {
+    pub(super) fn insert(&mut self, digest: EnvelopeDigest, value: V) {
         if self.sets.is_empty() {
             self.sets = vec![Set { tags: [0; WAYS], oldest: 0, entries: [None; WAYS] }; self.set_count];
         }
         let at = self.set_of(&digest);
         let set = &mut self.sets[at];
         if let Some(way) = set.find(&digest) {
-            return set.entries[way].replace((digest, value)).map(|(_, before)| before);
+            set.entries[way] = Some((digest, value));
+            return;
         }
         let way = usize::from(set.oldest);
         set.oldest = ((way + 1) % WAYS) as u8;
         (set.tags[way], set.entries[way]) = (tag(&digest), Some((digest, value)));
-        None
     }
 
     fn set_of(&self, digest: &EnvelopeDigest) -> usize {
@@ -74,11 +73,11 @@ mod tests {
         let mut recent = Recent::new(64);
         assert_eq!(recent.get(&alike(0)), None);
         for number in 0..=WAYS {
-            assert_eq!(recent.insert(alike(number), number), None);
+            recent.insert(alike(number), number);
         }
         assert_eq!(recent.get(&alike(0)), None);
         assert!((1..=WAYS).all(|number| recent.get(&alike(number)) == Some(number)));
-        assert_eq!(recent.insert(alike(1), 70), Some(1));
+        recent.insert(alike(1), 70);
         assert_eq!((recent.get(&alike(1)), recent.get(&alike(2))), (Some(70), Some(2)));
     }
 }

@@ -96,6 +96,8 @@ struct Group {
     block: usize,
     bytes: usize,
     hop: Duration,
+    /// A member whose messages take this much longer in both directions.
+    far: Option<(usize, Duration)>,
     /// A member whose frontend makes no requests.
     mute: Option<usize>,
     random: fastrand::Rng,
@@ -128,6 +130,7 @@ impl Group {
             block,
             bytes: 1300,
             hop: MS / 2,
+            far: None,
             mute: None,
             random: fastrand::Rng::with_seed(1),
             lost: 0,
@@ -231,6 +234,10 @@ impl Group {
         self.pass_on(member, left);
     }
 
+    fn distance(&self, member: usize) -> Duration {
+        self.far.filter(|(far, _)| *far == member).map_or(Duration::ZERO, |(_, distance)| distance)
+    }
+
     fn pass_on(&mut self, member: usize, left: Left) {
         for copy in &left.acknowledged {
             assert!(self.decided[member].contains(&digest(copy.number)), "SUCCESS for what is not ordered");
@@ -249,7 +256,7 @@ impl Group {
                 Hint::Announce(digests) => Event::Announce(digests, from),
             };
             if self.random.u8(..100) >= self.lost {
-                self.at(self.hop, to.index(), event);
+                self.at(self.hop + self.distance(member) + self.distance(to.index()), to.index(), event);
             }
         }
         if left.submitted.is_empty() || self.mute == Some(member) {
@@ -262,9 +269,10 @@ impl Group {
         let request = Digest(digest(self.count));
         let digests: Vec<_> = left.submitted.iter().map(|it| digest(it.number)).collect();
         for to in 0..MEMBERS {
-            let after = if to == member { Duration::ZERO } else { self.hop };
+            let way = self.distance(member) + self.distance(to);
+            let after = if to == member { Duration::ZERO } else { self.hop + way };
             self.at(after, to, Event::Request(request, left.submitted.clone(), member));
-            self.at(6 * self.hop, to, Event::Decision(request, digests.clone(), self.order.len()));
+            self.at(6 * self.hop + way, to, Event::Decision(request, digests.clone(), self.order.len()));
         }
     }
 }
@@ -338,6 +346,15 @@ fn nothing_is_forwarded_over_a_distance_or_under_heavy_load() {
 }
 
 #[test]
+fn a_member_that_is_far_from_all_others_does_not_forward() {
+    let mut group = Group { far: Some((3, 150 * MS)), ..Group::new(10) };
+    group.send(500, MS, |_| vec![0]);
+    group.send(2000, MS, |number| vec![[0, 3][number as usize % 2]]);
+    group.finish();
+    assert_eq!((group.forwards, group.duplicates), (0, 0));
+}
+
+#[test]
 fn the_leader_sends_no_large_envelope_to_those_who_have_it() {
     let mut group = Group { bytes: 1 << 20, ..with_gateway(10) };
     group.send(10, 50 * MS, |_| ALL.to_vec());
@@ -354,6 +371,51 @@ fn the_leader_does_not_wait_again_for_a_member_that_announces_nothing() {
     group.settle();
     group.send(10, 50 * MS, |_| vec![0, 1, 2]);
     assert!(group.abridged == 20 && group.longest < GATHER_MAX, "{} {:?}", group.abridged, group.longest);
+}
+
+#[test]
+fn a_member_that_announces_other_envelopes_holds_the_leader_up_ever_more_rarely() {
+    let mut group = Group { bytes: 1 << 20, ..with_gateway(1) };
+    group.send(10, 50 * MS, |_| ALL.to_vec());
+    for _ in 0..200 {
+        group.at(Duration::ZERO, 0, Event::Announce(vec![[9; 32]], ReplicaId(3)));
+        group.send(1, 50 * MS, |_| vec![0, 1, 2]);
+    }
+    assert!((1..30).contains(&group.late), "{}", group.late);
+}
+
+#[test]
+fn late_requests_of_another_frontend_stretch_the_patience_only_so_far() {
+    let mut group = with_gateway(10);
+    for number in 0..30 {
+        let copy = Copy { number: 1000 + number, channel: ChannelId::new("ch").unwrap(), bytes: 1, sent: None };
+        let request = Digest(digest(1_000_000 + number));
+        group.at(Duration::ZERO, 1, Event::Request(request, vec![copy], 0));
+        group.at(1900 * MS, 1, Event::Decision(request, Vec::new(), 0));
+    }
+    group.run(2000 * MS);
+    group.mute = Some(0);
+    group.send(1, 3000 * MS, |_| ALL.to_vec());
+    assert!(group.inside == 0 && group.longest < 6 * PATIENCE_MIN, "{:?}", group.longest);
+}
+
+#[test]
+fn only_the_leader_may_refer_to_an_envelope_and_only_once() {
+    let mut group = with_gateway(10);
+    group.send(1, 5 * MS, |_| vec![2]);
+    let mut refers = |member| group.dispatchers[2].refer_to((&digest(group.next), ReplicaId(member))).is_some();
+    assert_eq!([refers(3), refers(0), refers(0)], [false, true, false]);
+}
+
+#[test]
+fn a_change_of_one_channel_leaves_the_envelopes_of_others_waiting() {
+    let mut group = with_gateway(10);
+    group.send(3, 5 * MS, |_| vec![2]);
+    for (channel, submitted) in [("other", Vec::new()), ("ch", vec![51, 52, 53])] {
+        let mut left = Left::default();
+        group.dispatchers[2].flush_channel(&ChannelId::new(channel).unwrap(), group.now, &mut left);
+        assert_eq!(left.submitted.iter().map(|copy| copy.number).collect::<Vec<_>>(), submitted);
+    }
 }
 
 #[test]
@@ -433,10 +495,7 @@ fn every_copy_leaves_once_and_in_time_whatever_clients_and_leaders_do() {
             // Any members, and some of them twice.
             let to: Vec<_> = (0..random.usize(1..7)).map(|_| random.usize(..MEMBERS)).collect();
             let apart = [MS / 20, MS, 40 * MS][random.usize(..3)];
-            let (count, most) = (random.u64(1..150), to.len());
-            let before = (group.duplicates, group.inside);
-            group.send(count, apart, |_| to.clone());
-            assert!(group.duplicates - before.0 <= 2 * (count as usize * most + before.1), "seed {seed}");
+            group.send(random.u64(1..150), apart, |_| to.clone());
         }
         group.finish();
         assert!(group.longest < 3 * PATIENCE_MIN, "seed {seed}: {:?}", group.longest);

@@ -8,15 +8,17 @@ use mod_smart::Digest;
 
 use super::{Amount, OpenBlock};
 use crate::batching_delay::Latencies;
-use crate::limits::{GATHER_MAX, PATIENCE_MAX, UNDER_WAY_MAX};
+use crate::limits::{GATHER_MAX, PATIENCE_MAX, PATIENCE_MIN, UNDER_WAY_MAX};
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     /// The requests that have reached our node and are not delivered, oldest first. One entry for each channel.
     under_way: VecDeque<UnderWay>,
     channels: BTreeMap<ChannelId, Channel>,
-    /// From a request's arrival to its delivery. The leader timeout bounds what a leader can add to it.
+    /// From a request's arrival to its delivery.
     pub(super) decisions: Latencies,
+    /// The same for this frontend's requests. They include the way to the leader, and the leader timeout bounds them.
+    pub(super) own_decisions: Latencies,
     /// When two envelopes were last under way at the same time.
     overlapped_at: Option<Instant>,
 }
@@ -24,6 +26,7 @@ pub(super) struct Traffic {
 #[derive(Debug)]
 struct UnderWay {
     request: Digest,
+    is_own: bool,
     since: Instant,
     channel: ChannelId,
     amount: Amount,
@@ -36,7 +39,13 @@ struct Channel {
 }
 
 impl Traffic {
-    pub(super) fn on_request(&mut self, request: Digest, channel: &ChannelId, amount: Amount, now: Instant) {
+    pub(super) fn on_request(
+        &mut self,
+        (request, is_own): (Digest, bool),
+        channel: &ChannelId,
+        amount: Amount,
+        now: Instant,
+    ) {
         // A request may never be delivered, or have been delivered before it came this way.
         while self.under_way.len() >= UNDER_WAY_MAX
             || self.under_way.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
@@ -47,12 +56,19 @@ impl Traffic {
             self.overlapped_at = Some(now);
         }
         self.channels.entry(channel.clone()).or_default().under_way.add(amount);
-        self.under_way.push_back(UnderWay { request, since: now, channel: channel.clone(), amount });
+        self.under_way.push_back(UnderWay { request, is_own, since: now, channel: channel.clone(), amount });
     }
 
     pub(super) fn on_delivered(&mut self, request: Digest, now: Instant) {
         let Some(at) = self.under_way.iter().position(|it| it.request == request) else { return };
-        self.decisions.add(now.saturating_duration_since(self.under_way[at].since), now);
+        let took = now.saturating_duration_since(self.under_way[at].since);
+        if self.under_way[at].is_own {
+            self.own_decisions.add(took, now);
+            self.decisions.add(took, now);
+        } else {
+            // A faulty frontend can have its request arrive long before any leader has to order it.
+            self.decisions.add(took.min(self.own_decisions.usual().max(PATIENCE_MIN)), now);
+        }
         while self.under_way.get(at).is_some_and(|it| it.request == request) {
             self.remove(at);
         }

@@ -84,6 +84,12 @@ impl<E> WaitingEnvelopes<E> {
         Some((*digest, self.by_digest.get(digest)?))
     }
 
+    /// The digests of the envelopes that are wanted, oldest first.
+    pub(super) fn by_age(&self, is_wanted: impl Fn(&E) -> bool) -> Vec<EnvelopeDigest> {
+        let digests = self.by_age.iter().map(|(digest, _)| *digest);
+        digests.filter(|digest| self.get(digest).is_some_and(|waiting| is_wanted(&waiting.envelope))).collect()
+    }
+
     pub(super) fn remove(&mut self, digest: &EnvelopeDigest) -> Option<Waiting<E>> {
         let waiting = self.by_digest.remove(digest)?;
         while let Some((oldest, since)) = self.by_age.front()

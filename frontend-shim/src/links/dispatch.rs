@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
-use fabric_proto::ChannelId;
+use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, FORWARDED_BYTES_MAX};
 use mod_smart::{Digest, ReplicaId, Request, Sealed, Voters};
-use sha2::{Digest as _, Sha256};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -76,7 +75,7 @@ impl Dispatch {
             let (amount, digests) = channels.entry(channel).or_default();
             amount.envelopes += envelopes.len();
             amount.bytes += envelopes.iter().map(Bytes::len).sum::<usize>();
-            digests.extend(envelopes.iter().filter(|_| !is_own).map(digest_of));
+            digests.extend(envelopes.iter().filter(|_| !is_own).map(|envelope| Envelope::digest_of(envelope)));
         }
         self.with(|dispatcher, now, outlet| {
             for (channel, (amount, digests)) in &channels {
@@ -99,7 +98,7 @@ impl Dispatch {
         let bytes = u32::try_from(envelope.len() + ENVELOPE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         let room = self.forwarded.get(member.index()).map(|room| Arc::clone(room).try_acquire_many_owned(bytes));
         let Some(Ok(room)) = room else { return };
-        let digest = digest_of(&envelope);
+        let digest = Envelope::digest_of(&envelope);
         let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, room);
         self.stay_active();
         self.with(|dispatcher, now, outlet| dispatcher.on_forwarded(waiting, (digest, member), now, outlet));
@@ -125,9 +124,14 @@ impl Dispatch {
     }
 
     pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {
-        let digest = digest_of(waiting.order().envelope());
+        let digest = Envelope::digest_of(waiting.order().envelope());
         self.stay_active();
         self.with(|dispatcher, now, outlet| dispatcher.on_client(waiting, (digest, source), now, outlet));
+    }
+
+    /// See [`Dispatcher::flush_channel`].
+    pub fn flush_channel(&self, channel: &ChannelId) {
+        self.with(|dispatcher, now, outlet| dispatcher.flush_channel(channel, now, outlet));
     }
 
     /// See [`Dispatcher::flush`].
@@ -225,10 +229,6 @@ impl Outlet<Waiting> for Exits<'_> {
     fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>) {
         self.0.send(leader, &Hint::Announce(digests));
     }
-}
-
-fn digest_of(envelope: &Bytes) -> EnvelopeDigest {
-    Sha256::digest(envelope).into()
 }
 
 /// Longer than any envelope waits, and than the pauses of a client that sends now and then.

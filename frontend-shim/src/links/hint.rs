@@ -112,6 +112,10 @@ impl Abridged {
     /// # Errors
     /// See [`Incomplete`].
     pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
+        // A request that is larger than a batch has one envelope, and that is not in this body.
+        if self.body.len() > 2 * BATCH_BYTES_MAX {
+            return Err(Incomplete::TooLong(self.body.len()));
+        }
         let mut commands = command::decode(self.body.clone())?;
         let (mut references, mut bytes) = (0, self.body.len());
         for command in &mut commands {
@@ -163,7 +167,6 @@ const HEAD_BYTES_MAX: usize = 256;
 mod tests {
     use fabric_proto::ChannelId;
     use mod_smart::{Client, GroupId, RequestId};
-    use proptest::prelude::*;
     use replica_host::keys::frontend::FrontendKey;
 
     use super::*;
@@ -214,12 +217,9 @@ mod tests {
         assert!(matches!(of(30).complete(|_| Some(large.clone())), Err(Incomplete::TooLong(_))));
     }
 
-    proptest! {
-        #[test]
-        fn any_bytes_are_a_hint_or_an_error(kind in FORWARD..=ABRIDGED, payload in any::<Vec<u8>>()) {
-            if let Ok(Some(Hint::Abridged(abridged))) = Hint::decode(Frame { kind, payload: payload.into() }) {
-                let _ = abridged.complete(|_| None);
-            }
-        }
+    #[test]
+    fn a_large_request_that_is_not_abridged_is_refused_before_it_is_copied() {
+        let large = Abridged::new(&sealed(Vec::new()), body(vec![vec![1; 3 << 20].into()]));
+        assert!(matches!(large.complete(|_| None), Err(Incomplete::TooLong(_))));
     }
 }

@@ -64,6 +64,7 @@ pub const TARGETS: &[Target] = &[
     framing::FRAMING,
     framing::dictionary::DICTIONARY,
     session::FRAME,
+    session::hint::HINT,
     block_fetch::READING,
     mesh::FRAME,
     grpc::ADMISSION,

@@ -1,5 +1,7 @@
 //! Fuzzes the frames of a frontend's session with a node.
 
+pub mod hint;
+
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;

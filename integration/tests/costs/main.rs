@@ -31,6 +31,14 @@ fn no_path_of_an_envelope_allocates_much_more_than_it_did() {
     assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
 }
 
+/// Not in the table, because new signatures and the spot checks among them make the figures vary by a few.
+#[test]
+fn verifying_signatures_allocates_not_much_more_than_it_did() {
+    let row = Row { name: "judged, new signatures", known: Figures { allocations: 469, bytes: 310_262 } };
+    let complaints: Vec<_> = row.complaints(rows::judged_with_new_signatures()).into_iter().collect();
+    assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
+}
+
 #[test]
 fn a_line_that_is_printed_fits_into_the_table() {
     let row = Row { name: "a path", known: Figures { allocations: 400, bytes: 900 } };

@@ -39,9 +39,11 @@ pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mu
     });
     dispatch.on_decision((decision.requests.iter().map(Sealed::digest), &ordered), changed);
     // The leader takes no forwards that name the old configuration, and nothing more is ordered here after a move.
-    if outputs.iter().any(|output| matches!(output, Output::Configured { .. } | Output::LeftOver { .. })) {
-        dispatch.flush();
-    }
+    let outdated = outputs.iter().filter_map(|output| match output {
+        Output::Configured { channel, .. } | Output::LeftOver { channel, .. } => Some(channel),
+        _ => None,
+    });
+    outdated.collect::<BTreeSet<_>>().into_iter().for_each(|channel| dispatch.flush_channel(channel));
 }
 
 fn open_block(chain: &Chain) -> OpenBlock {

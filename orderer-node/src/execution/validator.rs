@@ -68,6 +68,14 @@ impl BodyValidator {
         self.validate_with(body, origin, Verification::Frontends)
     }
 
+    /// The same with the clients' signatures, whatever this node's setting is.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_in_full(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.validate_with(body, origin, Verification::Full)
+    }
+
     fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
         let rules = Arc::clone(&self.rules.borrow());
         let stage = match verification {

@@ -57,8 +57,8 @@ impl Hints {
         Ok(None)
     }
 
-    /// The envelopes are validated like those of a request: one invalid envelope would have the others refuse all that
-    /// our frontend sends with it.
+    /// The envelopes are validated in full, also by a node that trusts frontends: one invalid envelope would have the
+    /// nodes that do not refuse all that our frontend sends with it.
     async fn forward(&mut self, body: Bytes, work: &ClientWork) {
         if body.len() > 2 * FORWARDED_ENVELOPE_BYTES_MAX || !self.host.has_disk_space() {
             return;
@@ -86,7 +86,7 @@ impl Hints {
 impl SessionHost {
     /// The commands of a forwarded body whose envelopes the configuration in force permits.
     fn valid_envelopes(&self, body: &Bytes, frontend: FrontendId) -> Vec<Command> {
-        if let Err(objection) = self.validator.validate_body(body, Client::Frontend(frontend)) {
+        if let Err(objection) = self.validator.validate_in_full(body, Client::Frontend(frontend)) {
             tracing::debug!(%frontend, %objection, "forwarded envelopes not taken");
             return Vec::new();
         }

@@ -116,7 +116,7 @@ pub(crate) struct Outbox<F, S> {
     pub vote_guard: VoteGuard<F>,
 }
 
-/// After an orderly stop the journal holds every decision that was delivered.
+/// Offers the journal the last decision. If the process ends first, that instance is decided again after the restart.
 impl<F, S> Drop for Outbox<F, S> {
     fn drop(&mut self) {
         split(self.last_decision.take()).into_iter().flatten().for_each(|batch| self.batches.try_send(batch));

@@ -45,7 +45,11 @@ struct Session {
 
 impl Node {
     fn start(world: &World, leader: ReplicaId) -> Self {
-        let (in_force, validator) = BodyValidator::new(Verification::Full);
+        Self::verifying(world, leader, Verification::Full)
+    }
+
+    fn verifying(world: &World, leader: ReplicaId, verification: Verification) -> Self {
+        let (in_force, validator) = BodyValidator::new(verification);
         // Without an application organisation, anybody satisfies the Writers policy.
         let (config, _) = world.changed(IN_FORCE, |profile| {
             let OrdererOrganizationProfile { name, msp, .. } = profile.orderer_organizations[0].clone();
@@ -156,13 +160,10 @@ async fn only_envelopes_that_the_configuration_in_force_permits_are_taken_from_a
     let world = World::new();
     let (mut node, writer) = (Node::start(&world, ME), world.writer());
     let mut member = node.session(&world.tls[2]).await;
-    // The signature is the last field.
-    let mut forged = writer.transaction(b"forged").to_vec();
-    *forged.last_mut().unwrap() ^= 1;
     let config = writer.envelope(HeaderType::Config, b"config");
     let config_at = |sequence| Command::Config { channel: channel(), sequence, envelope: config.clone() };
     let invalid = [
-        envelopes(IN_FORCE, forged.into()),
+        envelopes(IN_FORCE, forged(&world)),
         envelopes(IN_FORCE + 1, writer.transaction(b"early")),
         envelopes(IN_FORCE, config.clone()),
         config_at(IN_FORCE),
@@ -177,6 +178,31 @@ async fn only_envelopes_that_the_configuration_in_force_permits_are_taken_from_a
         member.forward(&[command, envelopes(IN_FORCE, valid.clone())]).await;
         node.submits_only(count, valid).await;
     }
+}
+
+/// The other members may verify what this one does not, and would refuse its clients' envelopes with the forged one.
+#[tokio::test]
+async fn a_node_that_trusts_frontends_takes_no_forged_envelope_from_a_forward() {
+    let world = World::new();
+    let mut node = Node::verifying(&world, ME, Verification::Frontends);
+    let mut member = node.session(&world.tls[2]).await;
+    let valid = world.writer().transaction(b"valid");
+    member.forward(&[envelopes(IN_FORCE, forged(&world))]).await;
+    member.forward(&[envelopes(IN_FORCE, valid.clone())]).await;
+    node.submits_only(1, valid).await;
+}
+
+#[tokio::test]
+async fn an_envelope_that_the_first_release_refuses_is_not_taken_from_a_forward_at_level_1() {
+    let world = World::new();
+    let mut node = Node::start(&world, ME);
+    let mut member = node.session(&world.tls[2]).await;
+    let (of_level_2, valid) = (world.writer_of_level_2().transaction(b"new"), world.writer().transaction(b"valid"));
+    let body = command::encode(&[envelopes(IN_FORCE, of_level_2.clone())]);
+    assert_eq!(node.host.validator.validate_in_full(&body, Client::Frontend(member.key.id())), Ok(()));
+    member.forward(&[envelopes(IN_FORCE, of_level_2)]).await;
+    member.forward(&[envelopes(IN_FORCE, valid.clone())]).await;
+    node.submits_only(1, valid).await;
 }
 
 #[tokio::test]
@@ -198,6 +224,13 @@ fn connect(host: &Arc<SessionHost>, caller: Caller) -> DuplexStream {
     let ((near, far), hosts) = (tokio::io::duplex(1 << 20), [Arc::clone(host)]);
     tokio::spawn(async move { serve(&hosts, far, caller).await });
     near
+}
+
+fn forged(world: &World) -> Bytes {
+    let mut forged = world.writer().transaction(b"forged").to_vec();
+    // The signature is the last field.
+    *forged.last_mut().unwrap() ^= 1;
+    forged.into()
 }
 
 fn envelopes(sequence: u64, envelope: Bytes) -> Command {

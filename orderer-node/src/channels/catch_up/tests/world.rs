@@ -83,14 +83,7 @@ impl World {
             let identity_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let identity_pem: Bytes = leaf(&identity_key, &organization.issuer, "orderer").into();
             let msp = folder.path().join(format!("msp{id}"));
-            for (name, content) in [
-                ("signcerts/cert.pem", &identity_pem[..]),
-                ("keystore/key.pem", identity_key.serialize_pem().as_bytes()),
-                ("cacerts/ca.pem", organization.authority.as_bytes()),
-            ] {
-                std::fs::create_dir_all(msp.join(name).parent().unwrap()).unwrap();
-                std::fs::write(msp.join(name), content).unwrap();
-            }
+            write_msp(&msp, organization, &identity_key, &identity_pem);
             let identity = LocalMsp::load(&msp, organization.msp_id).unwrap().identity().clone();
             signers.push(BlockSigner::new(Arc::new(identity)));
             let (tls_identity, tls_pem) = organization.issue_tls();
@@ -137,6 +130,16 @@ impl World {
     /// Signs as the first consenter, who may write to the channel.
     pub(crate) fn writer(&self) -> EnvelopeFactory {
         EnvelopeFactory::load(channel(), &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
+    }
+
+    /// A writer whose unit is of a string type that the first release refuses.
+    pub(crate) fn writer_of_level_2(&self) -> EnvelopeFactory {
+        let (key, organization) =
+            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &self.organizations[0]);
+        let unit = rcgen::DnValue::TeletexString("orderer".try_into().unwrap());
+        let msp = self.folder.path().join("msp-of-level-2");
+        write_msp(&msp, organization, &key, leaf(&key, &organization.issuer, unit).as_bytes());
+        EnvelopeFactory::load(channel(), &msp, organization.msp_id).unwrap()
     }
 
     /// A configuration as it is after a change, and the entry of the config block that brings it.
@@ -388,7 +391,18 @@ fn profile(organizations: &[Organization], consenters: Vec<ConsenterProfile>) ->
     }
 }
 
-fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: &str) -> String {
+fn write_msp(msp: &std::path::Path, organization: &Organization, key: &KeyPair, certificate_pem: &[u8]) {
+    for (name, content) in [
+        ("signcerts/cert.pem", certificate_pem),
+        ("keystore/key.pem", key.serialize_pem().as_bytes()),
+        ("cacerts/ca.pem", organization.authority.as_bytes()),
+    ] {
+        std::fs::create_dir_all(msp.join(name).parent().unwrap()).unwrap();
+        std::fs::write(msp.join(name), content).unwrap();
+    }
+}
+
+fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: impl Into<rcgen::DnValue>) -> String {
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![rcgen::KeyUsagePurpose::DigitalSignature];
