@@ -81,12 +81,12 @@ impl Cache {
 /// The memory for blocks of all ledgers.
 pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
 /// Kept for streams that never miss: so many bytes or so many blocks, whichever is more.
-const WANTED_BYTES_MIN: usize = 512 << 10;
+const WANTED_BYTES_MIN: usize = 256 << 10;
 const WANTED_BLOCKS_MIN: usize = 16;
 /// Inserted bytes for each byte by which the cache shrinks. Readers that lag evenly then miss about one block in 64.
 const SHRINK_RATIO: usize = 64;
-/// Fewer weak references are not worth a sweep.
-const HELD_MIN: usize = 1024;
+/// Fewer weak references are not worth a sweep. Each keeps half a KiB of its block allocated.
+const HELD_MIN: usize = 64;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

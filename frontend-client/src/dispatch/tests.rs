@@ -395,7 +395,7 @@ fn late_requests_of_another_frontend_stretch_the_patience_only_so_far() {
     }
     group.run(2000 * MS);
     group.mute = Some(0);
-    group.send(1, 3000 * MS, |_| ALL.to_vec());
+    group.send(1, 3000 * MS, |_| vec![0, 1]);
     assert!(group.inside == 0 && group.longest < 6 * PATIENCE_MIN, "{:?}", group.longest);
 }
 
