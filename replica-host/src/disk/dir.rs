@@ -182,3 +182,22 @@ const LOCK_NAME: &str = "lock";
 const CACHED_TAIL_BYTES: u64 = 2 * REWRITTEN_BYTES;
 /// The largest unit of the page cache. One that is cut by the range is not dropped.
 const UNCACHED_STEP_BYTES: u64 = 2 << 20;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sync_gives_pages_back_and_never_those_that_may_have_to_be_written_again() {
+        let file = DirFile { path: PathBuf::new(), file: tempfile::tempfile().unwrap(), uncached: AtomicU64::new(0) };
+        let content: Vec<u8> = (0..7_000_000_u32).map(|at| (at % 251) as u8).collect();
+        file.write_at(0, &content).unwrap();
+        assert_eq!(file.uncached.load(Ordering::Relaxed), 0);
+        file.sync().unwrap();
+        assert!((1..=content.len() as u64 - REWRITTEN_BYTES).contains(&file.uncached.load(Ordering::Relaxed)));
+        let mut read = vec![0; content.len()];
+        file.read_at(0, &mut read).unwrap();
+        assert!(read == content);
+    }
+}
