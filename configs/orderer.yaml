@@ -170,6 +170,11 @@ BFT:
   # Genesis blocks of channels to join at start, besides those joined with osnadmin.
   Channels: []
 
+  # The audit log (docs/audit.md): its folder, or empty for none, and the bound on all its files together.
+  Audit:
+    Dir:
+    MaxSize: 100 MB
+
   # The protocol between the nodes.
   Ordering:
     # A request that waits this long is forwarded to all nodes. After twice as long, this node asks for a leader

@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use blockcutter::Verification;
+use frontend_shim::audit::AuditSettings;
 use frontend_shim::identity::token::TokenSettings;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
@@ -80,6 +81,8 @@ pub struct Resolved {
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.
     pub stage_times_exact: bool,
+    /// Where the audit log is kept, if there is one.
+    pub audit: Option<AuditSettings>,
     /// The channel participation API.
     pub admin: Option<HttpListener>,
     /// Health, metrics, the log levels and the version.

@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
+use frontend_shim::audit::{self, AuditGuard, AuditLog};
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -113,6 +114,7 @@ struct Node {
     /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
     tls_key: Arc<SigningKey>,
     channels: Channels,
+    audit: Option<AuditGuard>,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
 }
@@ -134,13 +136,14 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        let channels = Channels::new().context("cannot start the thread that syncs ledgers")?;
+        let (log, audit) = config.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
+        let channels = Channels::with_audit(log).context("cannot start the thread that syncs ledgers")?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
             Ok((path.clone(), block.into()))
         };
         let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
-        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, join_blocks })
+        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, audit, join_blocks })
     }
 
     async fn start(
@@ -214,15 +217,17 @@ impl Node {
         if let Some(path) = &config.sockets.status {
             let socket = bind_unix(path)?;
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = audit::http::commands(others, self.channels.audit().cloned());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
         }
         tokio::spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.channels.room().clone(), shutdown.clone());
         tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // Listeners and frontends live as long as the node.
+        // Listeners, frontends and the audit log live as long as the node.
+        let audit = self.audit.take();
         tokio::spawn(async move {
             shutdown.cancelled().await;
-            drop((observer, closing));
+            drop((observer, closing, audit));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)

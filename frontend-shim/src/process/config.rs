@@ -23,6 +23,7 @@ use serde::de::Error as _;
 pub use self::error::SettingsError;
 use self::file::Written;
 use crate::admission::authentication::Authentication;
+use crate::audit::AuditSettings;
 use crate::identity::local_msp::LocalMsp;
 
 /// The resolved settings of a standalone frontend.
@@ -32,6 +33,8 @@ pub struct Settings {
     pub data_dir: PathBuf,
     /// Where the status is asked for.
     pub status_socket: Option<PathBuf>,
+    /// Where the audit log is kept, if there is one.
+    pub audit: Option<AuditSettings>,
     /// Whether the process reports the processor time of each stage.
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.

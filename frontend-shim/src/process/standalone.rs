@@ -18,6 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::service::{Service, ServiceLimits};
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
+use crate::audit::{AuditGuard, AuditLog};
 use crate::channels::{Channels, ChannelsError};
 use crate::identity::client_chains;
 use crate::identity::signing::SigningKey;
@@ -76,6 +77,7 @@ pub struct Standalone {
     sockets: Vec<PathBuf>,
     tasks: TaskTracker,
     stop: CancellationToken,
+    audit: Option<AuditGuard>,
 }
 
 impl Standalone {
@@ -95,7 +97,8 @@ impl Standalone {
             true => io::Error::other(format!("{}: {error}", stamp.advice())).into(),
             false => error,
         };
-        let channels = Channels::new()?;
+        let (log, audit) = settings.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
+        let channels = Channels::with_audit(log)?;
         let mut served = Vec::new();
         for (id, channel) in settings.channels {
             let ledger = ledger(&settings.data_dir, &id, &channel).map_err(advise)?;
@@ -130,6 +133,7 @@ impl Standalone {
             sockets: settings.status_socket.into_iter().collect(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
+            audit,
         };
         for listener in listeners {
             running.serve(listener, service.clone())?;
@@ -158,6 +162,9 @@ impl Standalone {
         self.frontends.stop().await;
         self.tasks.close();
         self.tasks.wait().await;
+        if let Some(audit) = self.audit {
+            drop(tokio::task::spawn_blocking(move || drop(audit)).await);
+        }
         if let Some(key) = self.key {
             drop(tokio::task::spawn_blocking(move || key.token().map(TokenKey::close)).await);
         }

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod audit;
 mod config_updates;
 mod crashes;
 mod fabric_material;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::process::config::sections::{WrittenMsp, WrittenNode, connections_max};
+use frontend_shim::process::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use input_files::toml::TomlError;
 use input_files::unknown_key;
 use replica_host::journal::Durability;
@@ -136,6 +136,7 @@ struct Written {
     ordering: WrittenOrdering,
     #[serde(default)]
     sockets: WrittenSockets,
+    audit: Option<WrittenAudit>,
     admin: Option<WrittenHttp>,
     operations: Option<WrittenHttp>,
     #[serde(default)]
@@ -247,6 +248,7 @@ impl Written {
             stage_times: self.stage_times,
             stage_times_exact: self.stage_times_exact,
             connections_max: connections_max(self.connections_max),
+            audit: self.audit.map(|audit| audit.resolve(path.parent().unwrap_or(Path::new("")))),
             admin: self.admin.map(|admin| admin.resolve(&place, "admin")).transpose()?,
             operations: self.operations.map(|operations| operations.resolve(&place, "operations")).transpose()?,
             metrics: match self.metrics {

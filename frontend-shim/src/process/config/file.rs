@@ -16,7 +16,7 @@ use replica_host::settings::{GroupSettings, SettingsFlaw, WrittenSettings};
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use serde::Deserialize;
 
-use super::sections::{WrittenMsp, WrittenNode, connections_max};
+use super::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use super::{ChannelSettings, ListenerSettings, Settings, SettingsError};
 use crate::admission::authentication::Authentication;
 use crate::identity::local_msp::LocalMsp;
@@ -33,6 +33,7 @@ pub(super) struct Written {
     connections_max: Option<NonZeroU32>,
     identity: WrittenIdentity,
     msp: Option<WrittenMsp>,
+    audit: Option<WrittenAudit>,
     #[serde(default)]
     authentication: WrittenAuthentication,
     #[serde(default)]
@@ -142,6 +143,7 @@ impl Written {
         Ok(Settings {
             data_dir: base.join(self.data_dir),
             status_socket: self.status_socket.map(|path| base.join(path)),
+            audit: self.audit.map(|audit| audit.resolve(base)),
             stage_times: self.stage_times,
             stage_times_exact: self.stage_times_exact,
             connections_max: connections_max(self.connections_max),

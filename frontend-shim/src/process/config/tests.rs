@@ -60,6 +60,8 @@ fn the_documented_example_is_understood() {
     assert!(settings.stage_times && !load("stage_times = true", "stage_times = false").unwrap().stage_times);
     let exact = load("stage_times_exact = false", "stage_times_exact = true").unwrap();
     assert!(!settings.stage_times_exact && exact.stage_times_exact);
+    let audit = load("#[audit]\n#dir", "[audit]\ndir").unwrap().audit.unwrap();
+    assert!(settings.audit.is_none() && audit.dir.ends_with("audit") && audit.dir.is_absolute());
     assert!(matches!(
         &settings.listeners[..],
         [ListenerSettings::Tls { client_authorities: None, .. }, ListenerSettings::Unix(_)]

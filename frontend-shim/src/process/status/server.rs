@@ -15,6 +15,7 @@ use axum::{Json, Router};
 use tokio::net::UnixListener;
 
 use super::StatusReport;
+use crate::audit::Caller;
 
 /// Makes a fresh report; called for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
@@ -33,7 +34,7 @@ pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()>
 /// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
     let router = Router::new().route("/status", get(on_status)).route("/healthz", get(on_healthz)).with_state(report);
-    axum::serve(listener, router.merge(others)).await
+    axum::serve(listener, router.merge(others).into_make_service_with_connect_info::<Caller>()).await
 }
 
 async fn on_status(State(report): State<MakeReport>) -> Json<StatusReport> {

@@ -248,6 +248,8 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.StageTimesExact", Read),
     ("BFT.ConnectionsMax", Read),
     ("BFT.Channels", Read),
+    ("BFT.Audit.Dir", Read),
+    ("BFT.Audit.MaxSize", Read),
     ("BFT.Ordering.RequestTimeout", Read),
     ("BFT.Ordering.RequestTimeoutMax", Read),
     ("BFT.Ordering.DecisionTime", Read),

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
+use frontend_shim::audit::AuditSettings;
 use frontend_shim::process::config::sections::connections_max;
 use input_files::value;
 use mod_smart::Limits;
@@ -70,6 +71,7 @@ pub(super) fn resolve(
         embedded_frontend,
         stage_times: settings.flag("BFT.StageTimes", true)?,
         stage_times_exact: settings.is_on("BFT.StageTimesExact")?,
+        audit: audit(settings)?,
         admin: admin(settings, notices)?,
         operations: http_listener(settings, "Operations")?,
         metrics: metrics(settings, notices)?,
@@ -178,6 +180,13 @@ fn group_settings(settings: &Settings) -> Resolving<GroupSettings> {
         };
         settings.wrong(key, flaw.to_string())
     })
+}
+
+fn audit(settings: &Settings) -> Resolving<Option<AuditSettings>> {
+    let key = "BFT.Audit.MaxSize";
+    let written = settings.bytes(key, AuditSettings::BYTES_MAX as usize, u32::MAX)?;
+    let bytes_max = AuditSettings::check_size(written as u32).map_err(|why| settings.wrong(key, why))?;
+    Ok(settings.file("BFT.Audit.Dir")?.map(|dir| AuditSettings { dir, bytes_max }))
 }
 
 fn http_listener(settings: &Settings, section: &str) -> Resolving<Option<HttpListener>> {

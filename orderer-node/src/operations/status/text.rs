@@ -78,6 +78,14 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
             line(out, format_args!("NOT READY: {}: {reason}", part.component));
         }
     }
+    for audit in report.audit() {
+        if let Some(failure) = &audit.failure {
+            line(out, format_args!("AUDIT LOG of {} cannot be written: {failure}", audit.log));
+        }
+        if audit.lost > 0 {
+            line(out, format_args!("AUDIT LOG of {} has lost {} entries", audit.log, audit.lost));
+        }
+    }
     let mut ends = section::<CertificateEnd>(report, "certificates");
     ends.sort_by_key(|end| end.seconds_left);
     for end in ends.iter().filter(|end| end.seconds_left < EXPIRY_WARNING_S) {
