@@ -192,6 +192,8 @@ BFT:
     Level: 1
     # How long a group without channels must be quiet before it ends. Keep it equal on all nodes.
     RestTime: 5m
+    # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).
+    LedgerMiBMax: 0
 
     # The next six settings must be equal on all nodes and standalone frontends of a group. They cannot be changed
     # once a channel is joined (docs/configuration.md#shared-settings).

@@ -39,7 +39,7 @@ use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over};
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// Runs a node until it is told to stop or can no longer go on.
@@ -217,6 +217,7 @@ impl Node {
         if let Some(path) = &config.sockets.status {
             let socket = bind_unix(path)?;
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = others.merge(prune::routes(registrar.clone()));
             let others = audit::http::commands(others, self.channels.audit().cloned());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
         }

@@ -13,6 +13,7 @@ mod lost_disks;
 mod ordering;
 mod overload;
 mod own_tls;
+mod pruning;
 mod releases;
 mod session_numbers;
 mod settings;

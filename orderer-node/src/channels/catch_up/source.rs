@@ -114,6 +114,12 @@ impl SourceChoice {
         self.0[source].avoided_until = Some(until);
     }
 
+    /// Lets all others go first. Otherwise two fast sources that have pruned a block could take turns for ever.
+    pub(super) fn put_last(&mut self, source: usize) {
+        let slowest = self.0.iter().map(|state| state.pace).max().unwrap_or_default();
+        self.0[source].pace = slowest + Duration::from_nanos(1);
+    }
+
     pub(super) fn on_answered(&mut self, source: usize, pace: Duration) {
         self.0[source] = SourceState { avoided_until: None, pace };
     }
@@ -123,6 +129,17 @@ impl SourceChoice {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_source_gets_its_turn_while_faster_ones_lack_a_block() {
+        let (now, mut choice) = (Instant::now(), SourceChoice::new(3));
+        choice.on_answered(2, Duration::from_secs(1));
+        for (lacking, next) in [(0, 1), (1, 2)] {
+            choice.put_last(lacking);
+            choice.avoid(lacking, now + Duration::from_secs(lacking as u64 + 1));
+            assert_eq!(choice.best(lacking, now + Duration::from_secs(lacking as u64)), Some(next));
+        }
+    }
 
     #[test]
     fn everybody_is_tried_once_and_then_the_fastest_that_is_not_avoided() {

@@ -257,6 +257,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Ordering.BatchRequestsMax", Read),
     ("BFT.Ordering.Level", Read),
     ("BFT.Ordering.RestTime", Read),
+    ("BFT.Ordering.LedgerMiBMax", Read),
     ("BFT.Ordering.FaultModel", Read),
     ("BFT.Ordering.Delta", Read),
     ("BFT.Ordering.Heavy", Read),

@@ -154,10 +154,13 @@ fn limits(settings: &Settings) -> Resolving<Limits> {
 
 fn group_life(settings: &Settings) -> Resolving<GroupLife> {
     let (level, rest_time) = ("BFT.Ordering.Level", "BFT.Ordering.RestTime");
+    let bound = "BFT.Ordering.LedgerMiBMax";
     let written = settings.duration(rest_time, GroupLife::default().rest_time)?;
     Ok(GroupLife {
         level: GroupLife::level(settings.number(level)?).map_err(|why| settings.wrong(level, why))?,
         rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
+        ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
+            .map_err(|why| settings.wrong(bound, why))?,
     })
 }
 

@@ -8,7 +8,7 @@ use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{LeftOverReport, LevelReport, OrderingReport};
+use super::{LeftOverReport, LevelReport, OrderingReport, PrunedReport};
 use crate::operations::{CertificateEnd, Component, DiskSpace};
 
 /// What of the section `block_catch_up` is shown.
@@ -37,6 +37,9 @@ pub fn text(report: &StatusReport) -> String {
     }
     show_surroundings(&mut out, report);
     show_channels(&mut out, report);
+    for pruned in section::<PrunedReport>(report, "pruned") {
+        line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));
+    }
     let levels = section::<LevelReport>(report, "levels");
     for ordering in section::<OrderingReport>(report, "ordering") {
         show_group(&mut out, &ordering);
