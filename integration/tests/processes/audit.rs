@@ -19,6 +19,7 @@ use integration::site::{PATIENCE, wait_until};
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
+use orderer_node::operations::prune;
 use orderer_node::operations::status::text;
 use prost::Message as _;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
@@ -64,6 +65,10 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     let asked = find(&network.file(2, ADMINISTRATORS), json!({"way": "status-socket", "action": "hand-over"})).await;
     assert_eq!((&asked["caller"], &asked["request"]), (&this_process(&network), &json!("POST /hand-over/9")));
     assert_eq!(asked["answer"], json!({"status": "409", "text": refusal}));
+    let route = prune::route(&ChannelId::new(CHANNEL).unwrap(), 1 << 40, None);
+    let refusal = order(network.status_socket(2).unwrap(), &route).await.unwrap().unwrap_err();
+    let asked = find(&network.file(2, ADMINISTRATORS), json!({"action": "prune", "channel": CHANNEL})).await;
+    assert_eq!((&asked["request"], &asked["answer"]["text"]), (&json!(format!("POST {route}")), &json!(refusal)));
 
     let is_shown =
         async || Ok(text(&network.status(4).await?).contains("AUDIT LOG of administrators cannot be written"));
