@@ -128,6 +128,7 @@ impl ChannelCatchUp {
 
     fn on_progress(&mut self) {
         self.progress = Instant::now();
+        self.choice.on_progress(self.progress);
         self.failed.clear();
         self.is_starved.store(false, Ordering::Relaxed);
     }
@@ -228,7 +229,7 @@ impl ChannelCatchUp {
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => {
-                self.choice.put_last(self.source);
+                self.choice.put_last(self.source, Instant::now() + limits.silent_avoided);
                 limits.lacking_avoided
             }
             Failure::Misbehaved((misbehaviour, what)) => {
