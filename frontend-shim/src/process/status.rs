@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::client::{FetchError, fetch, order};
-pub use self::server::{MakeReport, serve, serve_with};
+pub use self::server::{MakeReport, PeerUser, serve, serve_with};
 pub use self::token::TokenReport;
 use crate::audit::AuditReport;
 use crate::channels::Channels;
