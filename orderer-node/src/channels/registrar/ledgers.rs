@@ -6,6 +6,7 @@ mod late_start;
 mod pruning;
 mod statement;
 mod upkeep;
+mod witnesses;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};

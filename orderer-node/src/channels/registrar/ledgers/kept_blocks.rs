@@ -31,6 +31,17 @@ pub(super) struct Start {
     pub(super) last: Tip,
     /// The blocks that a correct source must have too, because signatures do not prove enough.
     pub(super) to_confirm: Vec<Tip>,
+    /// The config block that `last` names.
+    last_config: u64,
+}
+
+impl Start {
+    /// Does another source's block confirm this one? No hash covers the number of the config block, so whoever can sign
+    /// alone could name an older one in a true block.
+    pub(super) fn agrees_with(&self, tip: &Tip, block: &Block) -> bool {
+        block.header.as_ref().is_some_and(|header| header.hash() == tip.header_hash)
+            && (*tip != self.last || last_config_index(block) == Ok(self.last_config))
+    }
 }
 
 impl KeptBlocks {
@@ -60,7 +71,7 @@ impl KeptBlocks {
     pub(super) fn verify(self, channel: &ChannelId, known: Tip) -> anyhow::Result<Start> {
         ensure!(self.wanted.is_none(), "blocks are missing");
         let (mut chain, mut blocks, mut last) = (VerifiedChain::default(), Vec::new(), None);
-        let mut configs: Vec<Tip> = Vec::new();
+        let (mut configs, mut last_config) = (Vec::<Tip>::new(), 0);
         for (number, block) in self.blocks {
             chain.skip_to(number);
             let verified = chain.verify(channel, &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
@@ -70,10 +81,10 @@ impl KeptBlocks {
                     chain.config().is_none_or(|before| config.sequence().checked_sub(1) == Some(before.sequence()));
                 ensure!(follows, "a configuration before block {number} is left out");
                 configs.push(tip);
-            } else {
-                let is_next = configs.last().map(|config| config.number) == Some(last_config_index(&block)?);
-                ensure!(is_next, "block {number} names a block that holds no configuration");
             }
+            last_config = if number == 0 { 0 } else { last_config_index(&block)? };
+            let is_newest = configs.last().is_some_and(|config| config.number == last_config);
+            ensure!(is_newest, "block {number} does not name its config block");
             blocks.push(verified.encoded());
             last = Some(tip);
             chain.advance(verified);
@@ -83,7 +94,7 @@ impl KeptBlocks {
         if chain.config().and_then(block_policy::flaw).is_some() && !configs.contains(&last) {
             configs.push(last);
         }
-        Ok(Start { blocks, last, to_confirm: configs })
+        Ok(Start { blocks, last, to_confirm: configs, last_config })
     }
 }
 
@@ -99,6 +110,7 @@ mod tests {
     use std::sync::Arc;
 
     use block_store::ledger::Ledger;
+    use fabric_proto::metadata::block_metadata;
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel, entry};
@@ -142,6 +154,26 @@ mod tests {
         assert_eq!(start.to_confirm, [0, 3, 6].map(|number| tip(&source, number)));
         late.begin_after(&start.blocks, b"").unwrap();
         assert_eq!((late.kept(), late.tip()), (source.kept(), Some(start.last)));
+    }
+
+    #[test]
+    fn a_true_header_with_another_config_block_confirms_nothing() {
+        let truth = chain(&World::new(), [1, 2], &[1, 2, 3]);
+        let start = start(|number| block(&truth, number), tip(&truth, 0)).unwrap();
+        let other = Block { metadata: Some(block_metadata(3, Bytes::new(), Vec::new())), ..block(&truth, 8) };
+        assert!(start.agrees_with(&start.last, &block(&truth, 8)) && !start.agrees_with(&start.last, &other));
+        assert!(!start.agrees_with(&start.last, &block(&truth, 7)));
+    }
+
+    #[test]
+    fn a_config_block_must_name_itself() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 8, 8);
+        world.append(&ledger, 0, vec![world.changed(1, |_| {}).1]);
+        world.certify(&ledger, 8, &[1, 2, 3]);
+        let refusal = start(|number| block(&ledger, number), tip(&ledger, 0)).unwrap_err();
+        assert_eq!(refusal, "block 8 does not name its config block");
     }
 
     #[test]

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::kept_blocks::{KeptBlocks, Start};
+use super::witnesses::{Witnesses, candidates};
 use super::{archive, statement};
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
@@ -45,8 +46,8 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
         if let Err(error) = inner.start_late(&id, &want, since.elapsed() >= PATIENCE, keeps_own).await {
             tracing::warn!(channel = %id, next, error = format!("{error:#}"),
-                "other orderers have pruned the next block, and this node cannot begin at their start yet \
-                 (docs/pruning.md#a-node-that-is-stuck)");
+                "other orderers say that they have pruned the next block, and \
+                 this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
         }
     }
 }
@@ -147,10 +148,12 @@ impl Inner {
         let preparing = tokio::task::spawn_blocking(move || {
             let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
             // This may be the last node that has them, and its operator has not asked to drop them.
-            if keeps_own && next > join.number + 1 && next > ledger.first() {
+            if keeps_own && next > join.number {
                 let dir = std::path::absolute(inner.data_dir.join(SKIPPED).join(channel.as_str()))?;
-                archive::write(&ledger, next, &dir).context("cannot archive the blocks that are here")?;
-                tracing::warn!(%channel, "the blocks below {next} are archived in {}", dir.display());
+                let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);
+                for dir in written.context("cannot archive the blocks that are here")? {
+                    tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
+                }
             }
             statement::sign(&inner.keys.identity, &channel, last)
         });
@@ -165,60 +168,6 @@ impl Inner {
             "the other orderers have pruned the next block: this node goes on at their first one");
         Ok(())
     }
-}
-
-/// Counts orderers by their addresses. An organisation chooses its own, so it counts for at most its consenters.
-struct Witnesses {
-    faults: usize,
-    /// The addresses of each organisation, and how many consenters it has.
-    organizations: Vec<(Vec<String>, usize)>,
-}
-
-impl Witnesses {
-    fn of(config: &ChannelConfig) -> anyhow::Result<Self> {
-        let faults = group_of(config).map_err(anyhow::Error::msg)?.view().f();
-        let mut organizations = Vec::new();
-        for organization in config.orderer_organizations().values().filter(|it| !it.endpoints.is_empty()) {
-            let msp_ids = config.consenters().iter().map(|consenter| consenter.msp_id.as_ref());
-            let consenters = msp_ids.filter(|id| id.is_none_or(|id| *id == organization.msp_id)).count();
-            organizations.push((organization.endpoints.to_vec(), consenters));
-        }
-        if organizations.is_empty() {
-            organizations.push((config.orderer_addresses().to_vec(), config.consenters().len()));
-        }
-        Ok(Self { faults, organizations })
-    }
-
-    /// Is a correct orderer behind one of these distinct addresses?
-    fn include_correct<'a>(&self, addresses: impl Iterator<Item = &'a str>) -> bool {
-        let mut counts = vec![0; self.organizations.len()];
-        for address in addresses {
-            let owner = self.organizations.iter().position(|(own, _)| own.iter().any(|own| own == address));
-            owner.into_iter().for_each(|owner| counts[owner] += 1);
-        }
-        let counted =
-            counts.into_iter().zip(&self.organizations).map(|(count, (_, consenters))| (*consenters).min(count));
-        counted.sum::<usize>() > self.faults
-    }
-}
-
-/// The starts to try, lowest first, each with its source. `claims` has the first block of each source that answered.
-fn candidates<'a>(
-    claims: &[(&'a str, Option<u64>)],
-    next: u64,
-    witnesses: &Witnesses,
-    is_overdue: bool,
-) -> anyhow::Result<Vec<(u64, &'a str)>> {
-    let mut pruned: Vec<_> =
-        claims.iter().filter_map(|(name, first)| Some((first.filter(|it| *it > next)?, *name))).collect();
-    pruned.sort_unstable();
-    let Some(&(lowest, _)) = pruned.first() else { return Ok(pruned) };
-    let others: Vec<_> =
-        claims.iter().filter(|(_, first)| first.is_none_or(|it| it <= next)).map(|(name, _)| *name).collect();
-    ensure!(is_overdue || others.is_empty(), "it waits for {}, which may have the block", others.join(", "));
-    let is_reached = |first: u64| witnesses.include_correct(pruned.iter().filter(|it| it.0 >= first).map(|it| it.1));
-    ensure!(is_reached(lowest), "only {} of them say so, and more than {} must", pruned.len(), witnesses.faults);
-    Ok(pruned.iter().copied().filter(|(first, _)| is_reached(*first) && (is_overdue || *first == lowest)).collect())
 }
 
 /// The block from which a source has an unbroken chain.
@@ -250,8 +199,7 @@ async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
         if tip.number > 0 {
             blocks.seek(seek(tip.number)).await?;
         }
-        let header = the_one(&mut blocks).await?.header.context("a block without a header")?;
-        ensure!(header.hash() == tip.header_hash, "it has another block {}", tip.number);
+        ensure!(start.agrees_with(tip, &the_one(&mut blocks).await?), "it has another block {}", tip.number);
     }
     Ok(())
 }
@@ -272,46 +220,3 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The folder for the blocks that a ledger held before its late start.
 const SKIPPED: &str = "skipped";
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    /// Organisations with one consenter each. The last lists two addresses.
-    fn witnesses() -> Witnesses {
-        let addresses = [&["a"][..], &["b"], &["c", "c2"]];
-        let organizations = addresses.map(|own| (own.iter().map(ToString::to_string).collect(), 1));
-        Witnesses { faults: 1, organizations: organizations.to_vec() }
-    }
-
-    /// For a ledger that waits for block 10.
-    fn tried(firsts: [Option<u64>; 3], is_overdue: bool) -> Result<Vec<u64>, String> {
-        let claims: Vec<_> = ["a", "b", "c"].into_iter().zip(firsts).collect();
-        let found = candidates(&claims, 10, &witnesses(), is_overdue).map_err(|error| error.to_string())?;
-        Ok(found.into_iter().map(|(first, _)| first).collect())
-    }
-
-    #[test]
-    fn one_source_cannot_make_a_node_skip_blocks_that_another_has() {
-        assert_eq!(tried([Some(50), Some(20), Some(900)], false), Ok(vec![20]));
-        assert_eq!(tried([Some(0), Some(10), None], true), Ok(vec![]));
-        assert!(tried([Some(0), None, Some(900)], true).unwrap_err().contains("only 1 of them"));
-        for may_have_it in [None, Some(10)] {
-            assert!(tried([Some(50), may_have_it, Some(60)], false).unwrap_err().contains("waits for b"));
-        }
-    }
-
-    #[test]
-    fn one_source_cannot_hold_a_node_back_for_good_or_push_it_beyond_a_correct_start() {
-        assert_eq!(tried([Some(50), Some(60), Some(11)], true), Ok(vec![11, 50]));
-        assert_eq!(tried([Some(50), Some(60), Some(900)], true), Ok(vec![50, 60]));
-        assert_eq!(tried([Some(50), Some(60), Some(0)], true), Ok(vec![50]));
-    }
-
-    #[test]
-    fn an_organisation_counts_for_no_more_than_its_consenters() {
-        assert!(!witnesses().include_correct(["c", "c2", "unknown"].into_iter()));
-        assert!(witnesses().include_correct(["c2", "a"].into_iter()));
-    }
-}

@@ -88,9 +88,7 @@ impl Inner {
             let last = Tip { number: last.number, header_hash: last.header.hash() };
             let statement = statement::sign(&inner.keys.identity, &channel, last)?;
             let Some(dir) = archive else { return anyhow::Ok((statement, None)) };
-            ensure!(dir.is_absolute(), "the path of the archive must be absolute");
-            let is_doomed = dir.starts_with(std::path::absolute(inner.data_dir.join("ledger"))?);
-            ensure!(!is_doomed, "the archive must lie outside the folder of ledgers");
+            archive::check_place(&dir, &inner.data_dir).context("nothing is pruned")?;
             let verify = archive::write(&read, first, &dir).context("nothing is pruned")?;
             archive::write_statement(&statement, first, &dir).context("nothing is pruned")?;
             Ok((statement, Some(verify)))
