@@ -10,6 +10,7 @@
 mod entry;
 mod files;
 pub mod http;
+mod replays;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::entry::{Answer, Caller, Entry, Way};
 use self::files::Files;
+use self::replays::Replays;
 pub use self::text::Text;
 pub use self::update::{Scrutiny, Update};
 use self::writer::Writer;
@@ -71,6 +73,7 @@ pub struct AuditLog(Arc<Logs>);
 struct Logs {
     administrators: Writer,
     others: Writer,
+    replays: Replays,
     closed: CancellationToken,
 }
 
@@ -119,6 +122,7 @@ impl AuditLog {
         let log = Self(Arc::new(Logs {
             administrators: Writer::start(administrators, ADMINISTRATORS_QUEUE_BYTES_MAX, Duration::ZERO)?,
             others: Writer::start(others, OTHERS_QUEUE_BYTES_MAX, OTHERS_PAUSE)?,
+            replays: Replays::default(),
             closed: CancellationToken::new(),
         }));
         log.record(Standing::Administrator, &Entry::new(Way::Process, "start"));
@@ -137,6 +141,13 @@ impl AuditLog {
     #[must_use]
     pub fn begin(&self, standing: Standing, entry: Entry) -> Call {
         Call { log: self.clone(), standing, entry }
+    }
+
+    /// Begins the entry of an update from Broadcast. Anybody who has seen an update can send it again, and a valid one
+    /// stays valid for as long as it is not ordered. So only its first submission is an administrator's.
+    pub(crate) fn begin_update(&self, is_valid: bool, entry: Entry) -> Call {
+        let is_first = is_valid && entry.update.as_ref().is_none_or(|update| self.0.replays.is_first(update.content));
+        self.begin(if is_first { Standing::Administrator } else { Standing::Other }, entry)
     }
 
     /// The state of both logs.
@@ -161,6 +172,16 @@ pub struct Call {
     pub entry: Entry,
 }
 
+impl Call {
+    /// Notes the answer. A change that has succeeded is an administrator's, whoever asked for it.
+    pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
+        self.entry.answer = Some(answer);
+        if has_changed {
+            self.standing = Standing::Administrator;
+        }
+    }
+}
+
 impl Drop for Call {
     fn drop(&mut self) {
         self.entry.answer.get_or_insert_with(|| Answer::new("NONE", "the call ended before its answer"));
@@ -171,7 +192,7 @@ impl Drop for Call {
 impl Drop for AuditGuard {
     fn drop(&mut self) {
         self.log.record(Standing::Administrator, &Entry::new(Way::Process, "stop"));
-        let Logs { administrators, others, closed } = &*self.log.0;
+        let Logs { administrators, others, closed, .. } = &*self.log.0;
         closed.cancel();
         let deadline = Instant::now() + CLOSE_TIME_MAX;
         administrators.close(deadline);

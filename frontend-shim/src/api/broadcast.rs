@@ -44,7 +44,7 @@ use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
-use crate::audit::{Answer, Call, Caller, Entry, Standing};
+use crate::audit::{Answer, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
@@ -265,9 +265,9 @@ impl<R, E> Answers<R, E> {
         Self { caller, ..self }
     }
 
-    fn begin_call(&self, mut entry: Entry, standing: Standing) -> Option<Box<Call>> {
+    fn begin_call(&self, mut entry: Entry, is_valid: bool) -> Option<Box<Call>> {
         entry.caller = Some(self.caller.clone()?);
-        Some(Box::new(self.handler.channels.audit()?.begin(standing, entry)))
+        Some(Box::new(self.handler.channels.audit()?.begin_update(is_valid, entry)))
     }
 }
 
@@ -328,9 +328,7 @@ where
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Validated { verdict, mut handling, entry })) = self.validated.poll_next(cx) {
-            // Anybody can send a refused update again and again, even one that administrators have signed.
-            let standing = || if verdict.is_ok() { Standing::Administrator } else { Standing::Other };
-            let call = entry.and_then(|entry| self.begin_call(*entry, standing()));
+            let call = entry.and_then(|entry| self.begin_call(*entry, verdict.is_ok()));
             match verdict {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
@@ -379,7 +377,7 @@ where
             }
         };
         if let Some(mut call) = call {
-            call.entry.answer = Some(Answer::new(status.as_str_name(), &info));
+            call.answered(Answer::new(status.as_str_name(), &info), status == Status::Success);
         }
         self.handler.counters.on_broadcast_answered(status);
         handling.with.on_broadcast_answered(handling.header_type, status, handling.times);

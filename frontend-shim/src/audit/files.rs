@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// A bounded number of files of bounded size. None stays open, so an operator may move them away at any time.
@@ -59,7 +59,22 @@ impl Files {
     /// The newest file with its length. A line that a crash has torn is ended, so that it spoils no other.
     fn open(&self) -> io::Result<(File, u64)> {
         DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&self.dir)?;
-        let mut file = OpenOptions::new().read(true).append(true).create(true).mode(FILE_MODE).open(self.path(0))?;
+        let (path, mut options) = (self.path(0), OpenOptions::new());
+        options.read(true).append(true).mode(FILE_MODE);
+        // Whoever may write to the folder must not direct the lines into another file of this user. `create_new` follows
+        // no link, and a file that is exchanged after the first look has another inode.
+        let mut file = match fs::symlink_metadata(&path) {
+            Ok(seen) if seen.is_file() => {
+                let file = options.open(&path)?;
+                let opened = file.metadata()?;
+                if (opened.dev(), opened.ino()) != (seen.dev(), seen.ino()) {
+                    return Err(io::Error::other(format!("{} was replaced while it was opened", path.display())));
+                }
+                file
+            }
+            Ok(_) => return Err(io::Error::other(format!("{} is not a regular file", path.display()))),
+            Err(_) => options.create_new(true).open(&path)?,
+        };
         let (bytes, mut last) = (file.metadata()?.len(), *b"\n");
         if let Some(at) = bytes.checked_sub(1) {
             file.read_exact_at(&mut last, at)?;

@@ -25,8 +25,7 @@ impl AuditedRequest {
     }
 }
 
-/// Answers a request, and records the call with the answer. A change that succeeds is an administrator's, whoever
-/// asked for it.
+/// Answers a request, and records the call with the answer.
 pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Response {
     call.entry.request = Some(Text::prose(&format!("{} {}", request.method(), request.uri())));
     let (is_read, audited) = (request.method().is_safe(), AuditedRequest(Arc::new(Mutex::new(call))));
@@ -40,10 +39,7 @@ pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Respons
         (text_of(&bytes), Body::from(bytes))
     };
     let mut call = audited.0.lock().unwrap_or_else(PoisonError::into_inner);
-    call.entry.answer = Some(Answer::new(head.status.as_u16(), &text));
-    if !is_read && head.status.is_success() {
-        call.standing = Standing::Administrator;
-    }
+    call.answered(Answer::new(head.status.as_u16(), &text), !is_read && head.status.is_success());
     Response::from_parts(head, body)
 }
 

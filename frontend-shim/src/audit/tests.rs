@@ -4,6 +4,9 @@
 use std::collections::VecDeque;
 use std::fs;
 
+use fabric_proto::common::{ChannelHeader, ConfigUpdateEnvelope, Header, Payload};
+use fabric_proto::{Envelope, canonical};
+use prost::Message as _;
 use serde_json::Value;
 
 use super::*;
@@ -114,6 +117,46 @@ fn a_call_that_ends_without_an_answer_is_recorded() {
     drop(log.begin(Standing::Administrator, Entry::new(Way::Osnadmin, "remove")));
     until(|| log.report()[0].written == 2);
     assert_eq!(read(dir.path(), "administrators.log")[1]["answer"]["status"], "NONE");
+}
+
+/// The entry of an update with this content, in an envelope that differs by `tx_id`.
+fn update(content: &'static str, tx_id: &str) -> Entry {
+    let channel_header = ChannelHeader { tx_id: tx_id.to_owned(), ..ChannelHeader::default() }.encode_to_vec().into();
+    let data = ConfigUpdateEnvelope { config_update: content.into(), signatures: Vec::new() }.encode_to_vec().into();
+    let payload = Payload { header: Some(Header { channel_header, ..Header::default() }), data }.encode_to_vec();
+    let envelope = Envelope::decode(canonical::encode(&payload, b"signature")).unwrap();
+    let mut entry = Entry::new(Way::Broadcast, "update");
+    entry.update = Some(Update::examine(None, &envelope, Scrutiny::Brief));
+    entry
+}
+
+#[test]
+fn replays_of_a_valid_update_stay_out_of_the_administrators_log_unless_they_are_taken() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _guard) = open(dir.path());
+    let standing = |is_valid, entry, is_taken| {
+        let mut call = log.begin_update(is_valid, entry);
+        call.answered(Answer::new("any", ""), is_taken);
+        call.standing
+    };
+    assert_eq!(standing(false, update("a", "1"), false), Standing::Other);
+    assert_eq!(standing(true, update("a", "1"), false), Standing::Administrator);
+    assert_eq!(standing(true, update("a", "1"), false), Standing::Other);
+    assert_eq!(standing(true, update("a", "2"), false), Standing::Other);
+    assert_eq!(standing(true, update("a", "2"), true), Standing::Administrator);
+    assert_eq!(standing(true, update("b", "1"), false), Standing::Administrator);
+}
+
+#[test]
+fn no_line_is_written_through_a_symbolic_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let (target, files) = (dir.path().join("target"), Files::new(dir.path(), "a", 2, 100));
+    std::os::unix::fs::symlink(&target, dir.path().join("a.log")).unwrap();
+    let refusal = || files.append(&mut VecDeque::from(["{}\n".to_owned()])).unwrap_err().to_string();
+    assert!(refusal().ends_with("a.log is not a regular file") && !target.exists());
+    fs::write(&target, "kept").unwrap();
+    assert!(refusal().ends_with("a.log is not a regular file"));
+    assert_eq!(fs::read_to_string(target).unwrap(), "kept");
 }
 
 #[test]

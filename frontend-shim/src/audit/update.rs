@@ -17,6 +17,9 @@ use super::text::{CertificateSummary, Text};
 pub struct Update {
     /// Of the envelope's payload, which is the same at submission and in the config block.
     sha256: String,
+    /// The hash of the `ConfigUpdate`. A submitter can change all the rest without new signatures of administrators.
+    #[serde(skip)]
+    pub(super) content: [u8; 32],
     submitter: Party,
     signers: Vec<Party>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,7 +84,8 @@ impl Update {
         signers.truncate(SIGNERS_MAX);
         let omitted = fields(SIGNATURES_FIELD).count() - signers.len();
         let sha256 = hex::encode(Sha256::digest(envelope.payload()));
-        Self { sha256, submitter, signers, signers_omitted: (omitted > 0).then_some(omitted) }
+        let content = Sha256::digest(update).into();
+        Self { sha256, content, submitter, signers, signers_omitted: (omitted > 0).then_some(omitted) }
     }
 }
 
