@@ -21,7 +21,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::audit::AuditSettings;
 use frontend_shim::identity::token::TokenSettings;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
@@ -81,8 +80,6 @@ pub struct Resolved {
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.
     pub stage_times_exact: bool,
-    /// Where the audit log is kept, if there is one.
-    pub audit: Option<AuditSettings>,
     /// The channel participation API.
     pub admin: Option<HttpListener>,
     /// Health, metrics, the log levels and the version.
@@ -156,6 +153,9 @@ pub struct Sockets {
     /// HTTP with `/status` and `/healthz`.
     pub status: Option<PathBuf>,
 }
+
+/// Why a program that does not ask for the settings of the audit log refuses to start with them.
+const NO_AUDIT_LOG: &str = "is set, but this program keeps no audit log";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -95,11 +95,11 @@ fn main() -> ExitCode {
 }
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
-    let config = Config::load_and_check(config)?;
+    let (config, audit) = Config::load_with_audit(config)?;
     let filter = EnvFilter::try_new(&config.log)?;
     plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
-    run(programs::node(config, log))
+    run(programs::node_with_audit(config, audit, log))
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
-use frontend_shim::audit::{self, AuditGuard, AuditLog};
+use frontend_shim::audit::{self, AuditGuard, AuditLog, AuditSettings};
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -47,6 +47,18 @@ use crate::stop_signals::{StopSignals, Terminal};
 /// # Errors
 /// What keeps it from starting, or the fault that ended it.
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
+    run_with_audit(config, None, log).await
+}
+
+/// Like [`run`], and keeps this audit log.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_with_audit(
+    config: Resolved,
+    audit: Option<AuditSettings>,
+    log: Arc<dyn LogSpec>,
+) -> anyhow::Result<()> {
     handle_file_size_signal()?;
     descriptors::raise_limit();
     let (faults, mut fault) = Faults::channel();
@@ -57,7 +69,7 @@ pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> 
     let disks = Disks::of(&config);
     let serving = async {
         disks.wait_for_room().await;
-        if let Err(error) = start(&config, log, faults, shutdown.clone()).await {
+        if let Err(error) = start_with_audit(&config, audit, log, faults, shutdown.clone()).await {
             // The start error may only be the consequence of a fault.
             return Err(fault.try_recv().map_or(error, |fault| {
                 fault.log();
@@ -94,10 +106,24 @@ pub async fn start(
     faults: Faults,
     shutdown: CancellationToken,
 ) -> anyhow::Result<Registrar> {
+    start_with_audit(config, None, log, faults, shutdown).await
+}
+
+/// Like [`start`], and keeps this audit log.
+///
+/// # Errors
+/// See [`start`].
+pub async fn start_with_audit(
+    config: &Resolved,
+    audit: Option<AuditSettings>,
+    log: Arc<dyn LogSpec>,
+    faults: Faults,
+    shutdown: CancellationToken,
+) -> anyhow::Result<Registrar> {
     let stamp = Stamp::read(&config.data_dir)?;
     let owned = config.clone();
     // A token may take long to answer.
-    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned)).await??;
+    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, audit.as_ref())).await??;
     let started = node.start(config, log, faults, shutdown).await;
     let advise =
         |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
@@ -120,7 +146,7 @@ struct Node {
 }
 
 impl Node {
-    fn prepare(config: &Resolved) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, audit: Option<&AuditSettings>) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -136,7 +162,7 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        let (log, audit) = config.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
+        let (log, audit) = audit.map(AuditLog::open).transpose()?.unzip();
         let channels = Channels::with_audit(log).context("cannot start the thread that syncs ledgers")?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;

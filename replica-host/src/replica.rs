@@ -57,7 +57,6 @@ use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
 use crate::checkpoint::CheckpointStore;
-use crate::double_vote::DoubleVotes;
 use crate::fault::{Faults, HostFault};
 use crate::journal::{Durability, Format, JournalOptions};
 use crate::keys::VoteKey;
@@ -109,8 +108,6 @@ pub struct ReplicaHandle<C> {
     pub status: watch::Receiver<ReplicaStatus>,
     /// What other members did that no correct one does.
     pub misbehaviour: Arc<MisbehaviourCounts>,
-    /// The proofs that other members have voted twice.
-    pub double_votes: Arc<DoubleVotes>,
     /// How late the votes of the others are.
     pub vote_arrivals: Arc<VoteArrivals>,
     /// Latencies and counts of the protocol.
@@ -169,7 +166,6 @@ pub async fn start_with_format<A: Application>(
         control,
         status,
         misbehaviour: Arc::default(),
-        double_votes: Arc::default(),
         vote_arrivals: Arc::default(),
         protocol: Arc::default(),
         disk: disk_thread.metrics(),
@@ -219,7 +215,6 @@ pub async fn start_with_format<A: Application>(
         pool: setup.member_pool,
         inbox: handle.inbox.clone(),
         misbehaviour: Arc::clone(&handle.misbehaviour),
-        double_votes: Arc::clone(&handle.double_votes),
         vote_arrivals: Arc::clone(&handle.vote_arrivals),
         vote_keys: Arc::new(vote_keys),
         faults,

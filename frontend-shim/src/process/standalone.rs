@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::service::{Service, ServiceLimits};
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
-use crate::audit::{AuditGuard, AuditLog};
+use crate::audit::{AuditGuard, AuditLog, AuditSettings};
 use crate::channels::{Channels, ChannelsError};
 use crate::identity::client_chains;
 use crate::identity::signing::SigningKey;
@@ -86,6 +86,14 @@ impl Standalone {
     /// # Errors
     /// [`StandaloneError`]; nothing runs then.
     pub async fn start(settings: Settings) -> Result<Self, StandaloneError> {
+        Self::start_with_audit(settings, None).await
+    }
+
+    /// Like [`Standalone::start`], and keeps this audit log.
+    ///
+    /// # Errors
+    /// See [`Standalone::start`].
+    pub async fn start_with_audit(settings: Settings, audit: Option<AuditSettings>) -> Result<Self, StandaloneError> {
         if !settings.stage_times {
             stages::switch_off();
         }
@@ -97,7 +105,7 @@ impl Standalone {
             true => io::Error::other(format!("{}: {error}", stamp.advice())).into(),
             false => error,
         };
-        let (log, audit) = settings.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
+        let (log, audit) = audit.as_ref().map(AuditLog::open).transpose()?.unzip();
         let channels = Channels::with_audit(log)?;
         let mut served = Vec::new();
         for (id, channel) in settings.channels {

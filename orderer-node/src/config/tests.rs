@@ -179,6 +179,16 @@ fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
 }
 
 #[test]
+fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("node.toml");
+    std::fs::write(&path, format!("{}[audit]\ndir = 'audit'\n", MINIMAL.replace("/etc/msp", "."))).unwrap();
+    assert_eq!(Config::load_with_audit(&path).unwrap().1.unwrap().dir, folder.path().join("audit"));
+    let error = Config::load_and_check(&path).unwrap_err().to_string();
+    assert!(error.ends_with("audit.dir: is set, but this program keeps no audit log"), "{error}");
+}
+
+#[test]
 fn a_token_and_a_bound_on_connections_are_read() {
     let with = |library: &str| {
         let text =

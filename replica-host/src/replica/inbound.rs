@@ -11,7 +11,7 @@ use super::misbehaviour::MisbehaviourCounts;
 use super::vote_arrivals::VoteArrivals;
 use super::waiting_room::WaitingRoom;
 use crate::application::{Rejection, Validator};
-use crate::double_vote::{Ballot, DoubleVotes};
+use crate::double_vote::Ballot;
 use crate::fault::{Faults, HostFault};
 use crate::journal::JournalError;
 use crate::keys::store::VoteKeyStore;
@@ -26,7 +26,6 @@ pub(super) struct Inbound<F> {
     pub pool: WorkPool,
     pub inbox: mpsc::Sender<Event>,
     pub misbehaviour: Arc<MisbehaviourCounts>,
-    pub double_votes: Arc<DoubleVotes>,
     pub vote_arrivals: Arc<VoteArrivals>,
     pub vote_keys: Arc<VoteKeyStore>,
     pub faults: Faults<F>,
@@ -78,7 +77,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                     self.vote_arrivals.note(from, &signed.vote);
                 }
                 if let Some(ballot) = Ballot::of(message.value()) {
-                    self.double_votes.note(from, ballot, self.mesh.keyring());
+                    self.misbehaviour.double_votes().note(from, ballot, self.mesh.keyring());
                 }
                 drop(self.inbox.send(Event::Message(message)).await);
             }

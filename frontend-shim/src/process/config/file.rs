@@ -33,7 +33,7 @@ pub(super) struct Written {
     connections_max: Option<NonZeroU32>,
     identity: WrittenIdentity,
     msp: Option<WrittenMsp>,
-    audit: Option<WrittenAudit>,
+    pub(super) audit: Option<WrittenAudit>,
     #[serde(default)]
     authentication: WrittenAuthentication,
     #[serde(default)]
@@ -143,7 +143,6 @@ impl Written {
         Ok(Settings {
             data_dir: base.join(self.data_dir),
             status_socket: self.status_socket.map(|path| base.join(path)),
-            audit: self.audit.map(|audit| audit.resolve(base)),
             stage_times: self.stage_times,
             stage_times_exact: self.stage_times_exact,
             connections_max: connections_max(self.connections_max),

@@ -73,9 +73,10 @@ pub struct WrittenAudit {
 }
 
 impl WrittenAudit {
-    /// The settings of the file in the folder `base`.
+    /// The settings of the configuration file at this path.
     #[must_use]
-    pub fn resolve(self, base: &Path) -> AuditSettings {
+    pub fn resolve(self, file: &Path) -> AuditSettings {
+        let base = file.parent().unwrap_or(Path::new(""));
         AuditSettings { dir: base.join(self.dir), bytes_max: self.bytes_max }
     }
 }

@@ -365,7 +365,8 @@ impl Hosting {
         });
         let group = group.await?;
         traces.new_folders.clear();
-        let (folder, found) = (setup.dir.with_file_name(evidence::FOLDER), group.replica.double_votes.watch());
+        let folder = setup.dir.with_file_name(evidence::FOLDER);
+        let found = group.replica.misbehaviour.double_votes().watch();
         tokio::spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");

@@ -46,6 +46,8 @@ pub(super) fn resolve(
     let sockets =
         Sockets { broadcast: settings.file("BFT.Sockets.Broadcast")?, status: settings.file("BFT.Sockets.Status")? };
     settings.consistent(check_sockets(&sockets, embedded_frontend))?;
+    // A wrong value is refused even where the audit log is not asked for.
+    audit(settings)?;
     Ok(Resolved {
         listen_address,
         tls: general_tls,
@@ -71,7 +73,6 @@ pub(super) fn resolve(
         embedded_frontend,
         stage_times: settings.flag("BFT.StageTimes", true)?,
         stage_times_exact: settings.is_on("BFT.StageTimesExact")?,
-        audit: audit(settings)?,
         admin: admin(settings, notices)?,
         operations: http_listener(settings, "Operations")?,
         metrics: metrics(settings, notices)?,
@@ -185,7 +186,7 @@ fn group_settings(settings: &Settings) -> Resolving<GroupSettings> {
     })
 }
 
-fn audit(settings: &Settings) -> Resolving<Option<AuditSettings>> {
+pub(super) fn audit(settings: &Settings) -> Resolving<Option<AuditSettings>> {
     let key = "BFT.Audit.MaxSize";
     let written = settings.bytes(key, AuditSettings::BYTES_MAX as usize, u32::MAX)?;
     let bytes_max = AuditSettings::check_size(written as u32).map_err(|why| settings.wrong(key, why))?;
