@@ -7,7 +7,6 @@
 
 pub mod admission;
 pub mod api;
-pub mod audit;
 pub mod channels;
 mod deprecated;
 pub mod identity;

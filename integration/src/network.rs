@@ -269,9 +269,7 @@ impl Network {
         Ok(())
     }
 
-    /// A path in the folder of a node, which has its `node.toml`, and its data folder `data`.
-    #[must_use]
-    pub fn file(&self, id: NodeId, name: &str) -> PathBuf {
+    fn file(&self, id: NodeId, name: &str) -> PathBuf {
         self.folder.path().join(format!("o{id}")).join(name)
     }
 }

@@ -144,9 +144,7 @@ impl StandaloneFrontend {
         crate::process::read_log(&self.file("frontend.log"))
     }
 
-    /// A path in its folder, which has its `frontend.toml`.
-    #[must_use]
-    pub fn file(&self, name: &str) -> PathBuf {
+    fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 }

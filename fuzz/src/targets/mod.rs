@@ -37,7 +37,6 @@ pub const TARGETS: &[Target] = &[
     checkpoint::CERTIFICATE,
     checkpoint::DAMAGE,
     credentials::CREDENTIALS,
-    protocol::evidence::EVIDENCE,
     command::BODY,
     snapshot::SNAPSHOT,
     envelope::ENVELOPE,

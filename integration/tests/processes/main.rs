@@ -2,7 +2,6 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
-mod audit;
 mod config_updates;
 mod crashes;
 mod fabric_material;
@@ -13,7 +12,6 @@ mod lost_disks;
 mod ordering;
 mod overload;
 mod own_tls;
-mod pruning;
 mod releases;
 mod session_numbers;
 mod settings;

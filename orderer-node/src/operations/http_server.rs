@@ -24,9 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::body::{BodyError, read_body};
-pub(crate) use self::client_auth::ClientCertificate;
 pub use self::client_auth::{Visitor, require_certificate};
-use self::connection::{Handshake, OnRefused};
 pub use self::tls::HttpTls;
 
 /// Bounds of one server.
@@ -77,7 +75,7 @@ pub enum HttpServerError {
 pub struct HttpServer {
     tcp: TcpListener,
     address: SocketAddr,
-    tls: Option<Handshake>,
+    tls: Option<Arc<rustls::ServerConfig>>,
 }
 
 /// A running server. Dropping it does not end it; cancelling the token it was started with does.
@@ -104,16 +102,7 @@ impl HttpServer {
             None => TcpListener::bind(address).await.map_err(explain)?,
         };
         let address = tcp.local_addr().map_err(explain)?;
-        let tls = tls.map(HttpTls::server_config).transpose()?.map(|config| Handshake { config, on_refused: None });
-        Ok(Self { tcp, address, tls })
-    }
-
-    /// Tells `report` of every client that violates TLS or fails its authentication.
-    pub(crate) fn on_refused(mut self, report: impl Fn(SocketAddr, &TlsError) + Send + Sync + 'static) -> Self {
-        if let Some(tls) = &mut self.tls {
-            tls.on_refused = Some(Arc::new(report) as Arc<OnRefused>);
-        }
-        self
+        Ok(Self { tcp, address, tls: tls.map(HttpTls::server_config).transpose()? })
     }
 
     /// Where it listens; the port is the real one if 0 was asked for.
