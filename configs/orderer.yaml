@@ -170,6 +170,11 @@ BFT:
   # Genesis blocks of channels to join at start, besides those joined with osnadmin.
   Channels: []
 
+  # The audit log (docs/audit.md): its folder, or empty for none, and the bound on all its files together.
+  Audit:
+    Dir:
+    MaxSize: 100 MB
+
   # The protocol between the nodes.
   Ordering:
     # A request that waits this long is forwarded to all nodes. After twice as long, this node asks for a leader
@@ -187,6 +192,8 @@ BFT:
     Level: 1
     # How long a group without channels must be quiet before it ends. Keep it equal on all nodes.
     RestTime: 5m
+    # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).
+    LedgerMiBMax: 0
 
     # The next six settings must be equal on all nodes and standalone frontends of a group. They cannot be changed
     # once a channel is joined (docs/configuration.md#shared-settings).

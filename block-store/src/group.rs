@@ -213,7 +213,7 @@ pub fn contact_of(consenter: &Consenter) -> Contact {
 
 /// The hash that names a group: of every member's id and pinned key, in order, the incarnation, and the settings if
 /// they are not plain.
-fn group_id(consenters: &[Consenter], incarnation: u64, settings: &GroupSettings) -> GroupId {
+pub(crate) fn group_id(consenters: &[Consenter], incarnation: u64, settings: &GroupSettings) -> GroupId {
     let mut hash = Sha256::new();
     hash.update(b"ordering group 1");
     hash.update((consenters.len() as u32).to_be_bytes());

@@ -9,8 +9,11 @@
 //!
 //! After a state transfer a node [expects](Ledger::expect) blocks that it never cut. Until they are fetched, the blocks
 //! that it cuts wait in the `backlog`.
+//!
+//! A [pruned](Ledger::prune) ledger has every block from [`Ledger::first`] on, and a few earlier ones in its `base`.
 
 mod backlog;
+mod base;
 mod block;
 mod budget;
 mod cache;
@@ -21,6 +24,7 @@ mod index;
 mod missing;
 mod packed;
 mod pieces;
+mod pruning;
 mod reading;
 mod recovery;
 mod response;
@@ -32,6 +36,7 @@ mod weight;
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
@@ -51,6 +56,7 @@ use self::index::Index;
 pub use self::missing::{Link, Missing};
 pub use self::packed::PIECE_BYTES;
 pub use self::pieces::BlockPieces;
+pub use self::pruning::PruneError;
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
@@ -61,6 +67,10 @@ pub struct Ledger {
     state: Mutex<State>,
     /// Held during a sync: of two concurrent syncs only one would see a failure.
     syncing: Mutex<()>,
+    /// Held while the ledger is pruned. The dropped segments below this one are known to be empty.
+    swept: Mutex<u32>,
+    /// That of the index, for readers that must not take the lock.
+    first: AtomicU64,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
@@ -74,6 +84,8 @@ struct State {
     files: Files,
     index: Index,
     backlog: Option<Backlog>,
+    /// The statement of the last pruning.
+    statement: Option<Bytes>,
 }
 
 /// The heights of a ledger. They count blocks, so the newest block's number is one less.
@@ -122,10 +134,13 @@ impl Ledger {
 
     /// Opens the ledger on a disk that nothing else uses. Errors name `dir` as its location.
     pub fn open_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
-        let (files, index) = recovery::recover(disk, dir, options.segment_bytes.min(LEDGER_SEGMENT_BYTES))?;
+        let segment_bytes = options.segment_bytes.min(LEDGER_SEGMENT_BYTES);
+        let (files, index, statement) = recovery::recover(disk, dir, segment_bytes)?;
         let heights = Heights { height: index.height(), certified: index.certified() };
         Ok(Self {
-            state: Mutex::new(State { files, index, backlog: None }),
+            swept: Mutex::new(files.first_segment()),
+            first: AtomicU64::new(index.first()),
+            state: Mutex::new(State { files, index, backlog: None, statement }),
             syncing: Mutex::default(),
             cache: Mutex::new(Cache::new(options.cache_bytes_max)),
             heights: watch::Sender::new(heights),
@@ -211,6 +226,9 @@ impl Ledger {
     pub fn certify(&self, number: u64, slot0: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         let mut state = self.state();
+        if number < state.index.first() {
+            return Ok(());
+        }
         let height = state.index.height();
         let entry = state.index.find(number).ok_or(LedgerError::NotStored { number, height })?;
         if number == 0 || entry.certificate.is_some() {

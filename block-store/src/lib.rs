@@ -9,6 +9,7 @@ pub mod body;
 pub mod certificate;
 pub mod consenter_history;
 mod deprecated;
+pub mod evidence;
 pub mod fabric_ledger;
 pub mod fetch;
 pub mod group;

@@ -19,7 +19,7 @@ pub struct Arguments {
 pub enum Command {
     /// Show a block, an envelope, a configuration or an update.
     Inspect(InspectArgs),
-    /// Verify a chain of blocks, from its genesis block or from a trusted block.
+    /// Verify a chain of blocks, from its genesis block or from a trusted block; or evidence that a consenter voted twice.
     Verify(VerifyArgs),
     /// Say what an update would change, who has signed it and who still has to.
     Explain(ExplainArgs),
@@ -62,10 +62,11 @@ pub enum Kind {
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// Block files, or folders whose files ending in .block are taken.
+    /// Block files, or folders whose files ending in .block are taken; or files of evidence.
     #[arg(required = true)]
     pub blocks: Vec<PathBuf>,
-    /// The genesis block; with --from-trusted the configuration block in force there.
+    /// The genesis block; with --from-trusted the configuration block in force there; for evidence, any
+    /// configuration block with the consenters of that time.
     #[arg(long)]
     pub genesis: PathBuf,
     /// Begin at block N, whose header has this hash (hex), instead of block 0.

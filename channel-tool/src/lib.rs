@@ -3,6 +3,7 @@
 //! ```text
 //! inspect   block, envelope, configuration, update  -> text or JSON
 //! verify    blocks + genesis block                  -> the first fault, or the tip
+//!           evidence + config block                 -> the consenter that has voted twice
 //! explain   configuration + update                  -> the changes, the present and the missing signatures
 //! update    configuration + an edit                 -> an unsigned update; sign and wrap make it ready to send
 //! ```

@@ -6,6 +6,7 @@
 //! configuration. See docs/fabric-contract.md#config-transactions and docs/fabric-contract.md#block-verification.
 
 mod chain;
+mod evidence;
 mod start;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,9 @@ use chain::Chain;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.
 pub(crate) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result<()> {
+    if arguments.blocks.first().is_some_and(|path| evidence::is_evidence(path)) {
+        return evidence::run(arguments, report);
+    }
     let trusted = arguments.from_trusted.as_deref().map(start::Trusted::parse).transpose().map_err(usage)?;
     let files = by_number(&arguments.blocks)?;
     let genesis = read_block(&arguments.genesis).context("the genesis block")?;

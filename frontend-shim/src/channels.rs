@@ -4,6 +4,7 @@
 //! ledgers in turn. A served block is durable at most one interval later; until then it can be recovered from the
 //! nodes' decisions.
 
+mod audit_trail;
 mod config_difference;
 mod governed;
 mod level;
@@ -25,10 +26,12 @@ use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tracing::{error, info};
 
+use self::audit_trail::AuditTrail;
 use self::governed::Governed;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
 use self::outage::Outages;
+use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
@@ -51,6 +54,7 @@ struct Registry {
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     room: Room,
     expected: OnceLock<Expected>,
+    audit: Option<AuditLog>,
 }
 
 /// Tells whether clients have reason to expect a channel here.
@@ -144,7 +148,15 @@ impl Channels {
     /// # Errors
     /// When the system gives no thread.
     pub fn new() -> io::Result<Self> {
-        let registry = Arc::new(Registry::default());
+        Self::with_audit(None)
+    }
+
+    /// The same for a process that may have an audit log. With one, channels must be added inside a tokio runtime.
+    ///
+    /// # Errors
+    /// When the system gives no thread.
+    pub fn with_audit(audit: Option<AuditLog>) -> io::Result<Self> {
+        let registry = Arc::new(Registry { audit, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
         thread::Builder::new().name("ledger-sync".into()).spawn(move || {
             while let Some(registry) = watched.upgrade() {
@@ -186,6 +198,9 @@ impl Channels {
         by_id.insert(channel.id.clone(), Arc::clone(&channel));
         self.registry.by_id.store(Arc::new(by_id));
         raise(&self.registry.revision);
+        if let Some(log) = self.audit() {
+            AuditTrail::start(&channel, log);
+        }
         Ok(channel)
     }
 
@@ -204,6 +219,12 @@ impl Channels {
     #[must_use]
     pub fn room(&self) -> &Room {
         &self.registry.room
+    }
+
+    /// The audit log of this process, if it has one.
+    #[must_use]
+    pub fn audit(&self) -> Option<&AuditLog> {
+        self.registry.audit.as_ref()
     }
 
     /// The number that [`Channels::watch_revision`] follows.

@@ -7,6 +7,7 @@
 
 pub mod admission;
 pub mod api;
+pub mod audit;
 pub mod channels;
 mod deprecated;
 pub mod identity;

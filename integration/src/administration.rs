@@ -164,8 +164,11 @@ pub async fn answer(network: &DevNetwork, to: NodeId, envelope: Bytes) -> anyhow
 /// The MSP ID of the organisation that the network does not know.
 const STRANGER_MSP_ID: &str = "Org9MSP";
 
-/// Runs the tool.
-fn channel(arguments: &[&str]) -> anyhow::Result<String> {
+/// Runs the tool, and gives its report.
+///
+/// # Errors
+/// The tool fails.
+pub fn channel(arguments: &[&str]) -> anyhow::Result<String> {
     let mut report = String::new();
     let arguments = Arguments::try_parse_from([&["channel"], arguments].concat())?;
     channel_tool::run(arguments, &mut report).with_context(|| report.clone())?;

@@ -269,7 +269,9 @@ impl Network {
         Ok(())
     }
 
-    fn file(&self, id: NodeId, name: &str) -> PathBuf {
+    /// A path in the folder of a node, which has its `node.toml`, and its data folder `data`.
+    #[must_use]
+    pub fn file(&self, id: NodeId, name: &str) -> PathBuf {
         self.folder.path().join(format!("o{id}")).join(name)
     }
 }

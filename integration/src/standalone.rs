@@ -144,7 +144,9 @@ impl StandaloneFrontend {
         crate::process::read_log(&self.file("frontend.log"))
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    /// A path in its folder, which has its `frontend.toml`.
+    #[must_use]
+    pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 }

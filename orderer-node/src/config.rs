@@ -154,6 +154,9 @@ pub struct Sockets {
     pub status: Option<PathBuf>,
 }
 
+/// Why a program that does not ask for the settings of the audit log refuses to start with them.
+const NO_AUDIT_LOG: &str = "is set, but this program keeps no audit log";
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

@@ -3,6 +3,7 @@
 pub mod application;
 pub(crate) mod decided;
 pub mod embedded;
+pub(crate) mod evidence;
 pub mod group;
 pub mod hosted;
 pub mod joined;

@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
+use fabric_proto::ChannelId;
 use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::logging::names::TARGETS;
-use orderer_node::operations::{FixedLogSpec, status};
+use orderer_node::operations::{FixedLogSpec, prune, status};
 use orderer_node::{dev, error_text, programs};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
@@ -56,6 +57,21 @@ enum Command {
         #[arg(long)]
         socket: PathBuf,
     },
+    /// Drop the old blocks of a channel from a running node. Its config blocks stay.
+    Prune {
+        /// The channel's name.
+        #[arg(long)]
+        channel: ChannelId,
+        /// The first block to keep.
+        #[arg(long, value_name = "NUMBER")]
+        below: u64,
+        /// Let the node write the blocks to this folder first, for `channel verify`.
+        #[arg(long, value_name = "DIR")]
+        archive: Option<PathBuf>,
+        /// The Unix socket on which the node serves its status.
+        #[arg(long)]
+        socket: PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
@@ -67,6 +83,7 @@ fn main() -> ExitCode {
         Command::Node { config } => run_node(&config),
         Command::Status { socket, json } => run(show_status(socket, json)),
         Command::HandOver { to, socket } => run(hand_over(to, socket)),
+        Command::Prune { channel, below, archive, socket } => run(prune(channel, below, archive, socket)),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -78,11 +95,11 @@ fn main() -> ExitCode {
 }
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
-    let config = Config::load_and_check(config)?;
+    let (config, audit) = Config::load_with_audit(config)?;
     let filter = EnvFilter::try_new(&config.log)?;
     plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
-    run(programs::node(config, log))
+    run(programs::node_with_audit(config, audit, log))
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
@@ -92,6 +109,16 @@ fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
 async fn hand_over(to: u32, socket: PathBuf) -> anyhow::Result<()> {
     let asked = frontend_shim::process::status::order(&socket, &format!("/hand-over/{to}")).await?;
     println!("{}", asked.map_err(anyhow::Error::msg)?);
+    Ok(())
+}
+
+async fn prune(channel: ChannelId, below: u64, archive: Option<PathBuf>, socket: PathBuf) -> anyhow::Result<()> {
+    // The node has another working directory.
+    let archive = archive.map(std::path::absolute).transpose()?;
+    let not_text = || anyhow::anyhow!("--archive: the path is not UTF-8");
+    let archive = archive.as_deref().map(|dir| dir.to_str().ok_or_else(not_text)).transpose()?;
+    let done = frontend_shim::process::status::order(&socket, &prune::route(&channel, below, archive)).await?;
+    println!("{}", done.map_err(anyhow::Error::msg)?);
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
+use frontend_shim::audit::{self, AuditGuard, AuditLog, AuditSettings};
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -38,7 +39,7 @@ use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over};
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// Runs a node until it is told to stop or can no longer go on.
@@ -46,6 +47,18 @@ use crate::stop_signals::{StopSignals, Terminal};
 /// # Errors
 /// What keeps it from starting, or the fault that ended it.
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
+    run_with_audit(config, None, log).await
+}
+
+/// Like [`run`], and keeps this audit log.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_with_audit(
+    config: Resolved,
+    audit: Option<AuditSettings>,
+    log: Arc<dyn LogSpec>,
+) -> anyhow::Result<()> {
     handle_file_size_signal()?;
     descriptors::raise_limit();
     let (faults, mut fault) = Faults::channel();
@@ -56,7 +69,7 @@ pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> 
     let disks = Disks::of(&config);
     let serving = async {
         disks.wait_for_room().await;
-        if let Err(error) = start(&config, log, faults, shutdown.clone()).await {
+        if let Err(error) = start_with_audit(&config, audit, log, faults, shutdown.clone()).await {
             // The start error may only be the consequence of a fault.
             return Err(fault.try_recv().map_or(error, |fault| {
                 fault.log();
@@ -93,10 +106,24 @@ pub async fn start(
     faults: Faults,
     shutdown: CancellationToken,
 ) -> anyhow::Result<Registrar> {
+    start_with_audit(config, None, log, faults, shutdown).await
+}
+
+/// Like [`start`], and keeps this audit log.
+///
+/// # Errors
+/// See [`start`].
+pub async fn start_with_audit(
+    config: &Resolved,
+    audit: Option<AuditSettings>,
+    log: Arc<dyn LogSpec>,
+    faults: Faults,
+    shutdown: CancellationToken,
+) -> anyhow::Result<Registrar> {
     let stamp = Stamp::read(&config.data_dir)?;
     let owned = config.clone();
     // A token may take long to answer.
-    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned)).await??;
+    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, audit.as_ref())).await??;
     let started = node.start(config, log, faults, shutdown).await;
     let advise =
         |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
@@ -113,12 +140,13 @@ struct Node {
     /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
     tls_key: Arc<SigningKey>,
     channels: Channels,
+    audit: Option<AuditGuard>,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
 }
 
 impl Node {
-    fn prepare(config: &Resolved) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, audit: Option<&AuditSettings>) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -134,13 +162,14 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        let channels = Channels::new().context("cannot start the thread that syncs ledgers")?;
+        let (log, audit) = audit.map(AuditLog::open).transpose()?.unzip();
+        let channels = Channels::with_audit(log).context("cannot start the thread that syncs ledgers")?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
             Ok((path.clone(), block.into()))
         };
         let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
-        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, join_blocks })
+        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, audit, join_blocks })
     }
 
     async fn start(
@@ -214,15 +243,18 @@ impl Node {
         if let Some(path) = &config.sockets.status {
             let socket = bind_unix(path)?;
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = others.merge(prune::routes(registrar.clone()));
+            let others = audit::http::commands(others, self.channels.audit().cloned());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
         }
         tokio::spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.channels.room().clone(), shutdown.clone());
         tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // Listeners and frontends live as long as the node.
+        // Listeners, frontends and the audit log live as long as the node.
+        let audit = self.audit.take();
         tokio::spawn(async move {
             shutdown.cancelled().await;
-            drop((observer, closing));
+            drop((observer, closing, audit));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)

@@ -14,6 +14,7 @@ pub mod logging;
 mod measurements;
 mod metrics;
 mod page;
+pub mod prune;
 mod report;
 mod routes;
 mod snapshot;

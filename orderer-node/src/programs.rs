@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use frontend_shim::audit::AuditSettings;
 use futures::future::LocalBoxFuture;
 
 use crate::config::Resolved;
@@ -14,7 +15,17 @@ use crate::operations::LogSpec;
 /// [`crate::node::run`].
 #[inline(never)]
 pub fn node(config: Resolved, log: Arc<dyn LogSpec>) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(crate::node::run(config, log))
+    node_with_audit(config, None, log)
+}
+
+/// [`crate::node::run_with_audit`].
+#[inline(never)]
+pub fn node_with_audit(
+    config: Resolved,
+    audit: Option<AuditSettings>,
+    log: Arc<dyn LogSpec>,
+) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(crate::node::run_with_audit(config, audit, log))
 }
 
 /// [`crate::dev::run`].

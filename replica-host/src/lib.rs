@@ -12,6 +12,7 @@ pub mod checkpoint;
 mod deprecated;
 pub mod dictionary;
 pub mod disk;
+pub mod double_vote;
 mod fault;
 pub mod histogram;
 pub mod journal;

@@ -83,6 +83,13 @@ impl Backlog {
         Some(first.encoded.clone())
     }
 
+    /// The ledger has gone on at this height, so the blocks below it wait no longer.
+    pub fn skip_to(&mut self, height: u64) {
+        while self.waiting.front().is_some_and(|first| first.tip.number < height) {
+            self.on_stored();
+        }
+    }
+
     /// The block that [`Backlog::next`] gave has been stored.
     pub fn on_stored(&mut self) {
         if let Some(stored) = self.waiting.pop_front() {

@@ -62,6 +62,15 @@ impl Cache {
         }
     }
 
+    /// Forgets the blocks below this one.
+    pub fn forget_below(&mut self, number: u64) {
+        let kept = self.newest.split_off(&number);
+        for forgotten in std::mem::replace(&mut self.newest, kept).values() {
+            self.bytes.sub(forgotten.weight());
+        }
+        self.held = self.held.split_off(&number);
+    }
+
     fn is_too_large(&self) -> bool {
         let has_unwanted = self.bytes.own() > self.bytes_wanted && self.newest.len() > WANTED_BLOCKS_MIN;
         has_unwanted || self.bytes.own() > self.bytes_max || self.bytes.is_too_much()

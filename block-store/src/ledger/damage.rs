@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
-use super::segment::{self, HEAD_BYTES};
+use super::segment::{self, BASE_NAME, HEAD_BYTES};
 use super::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
 
 /// What a damaged ledger lost when it was opened.
@@ -41,12 +41,22 @@ impl Ledger {
                 Err(found) => found,
             };
             let LedgerError::Damaged { file, offset, .. } = &found else { return Err(found) };
-            let segment = file.file_name().and_then(|name| segment::segment_number(name.to_str()?));
-            let Some(segment) = segment else { return Err(found) };
-            set_aside_from(&*disk, &prefix, segment, *offset)?;
+            let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            match segment::segment_number(name) {
+                Some(segment) => set_aside_from(&*disk, &prefix, segment, *offset)?,
+                None if name == BASE_NAME => set_aside_all(&*disk, &prefix)?,
+                None => return Err(found),
+            }
             first.get_or_insert(found);
         }
     }
+}
+
+/// No block can be verified without the configurations in the base. It goes last, so that a crash changes nothing.
+fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskError> {
+    set_aside_from(disk, prefix, 0, 0)?;
+    disk.rename(BASE_NAME, &format!("{prefix}{BASE_NAME}"))?;
+    disk.sync_names()
 }
 
 /// Sets aside everything from this offset of this segment on.

@@ -3,7 +3,7 @@
 //! Records are written at positions, so a write that failed half-way is overwritten by the next one. After a failed
 //! sync the content of the disk is unknown: everything that follows is refused until the ledger is opened again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
 
 use super::budget::{Budget, Share};
 use super::error::EIO;
-use super::segment::{self, BadRecord, Head, Kind, PACKED_BLOCK, Position, Record};
+use super::segment::{self, BASE_NAME, BASE_SEGMENT, BadRecord, Head, Kind, PACKED_BLOCK, Position, Record};
 use super::summary::{self, Summary};
 use super::{LedgerError, packed};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
@@ -28,6 +28,10 @@ pub(super) struct Files {
     segment_bytes: u64,
     /// Are new blocks packed?
     pub is_packing: bool,
+    /// The base, if the ledger is pruned.
+    base: Option<Arc<dyn DiskFile>>,
+    /// The lengths of the segments before the tail, without the dropped ones.
+    lengths: VecDeque<u64>,
     head: Head,
     tail: Arc<dyn DiskFile>,
     /// The tail, opened again for syncs outside the lock. The system reports an error once to each open file, and such
@@ -75,6 +79,8 @@ impl Files {
             dir,
             segment_bytes,
             is_packing: false,
+            base: None,
+            lengths: VecDeque::new(),
             head,
             tail: file,
             tail_len: len,
@@ -87,11 +93,58 @@ impl Files {
         })
     }
 
+    /// Adds what lies before the last segment.
+    pub fn after(self, base: Option<Arc<dyn DiskFile>>, lengths: VecDeque<u64>) -> Self {
+        Self { base, lengths, ..self }
+    }
+
+    /// The disk, and its location for errors.
+    pub fn place(&self) -> (Arc<dyn Disk>, PathBuf) {
+        (Arc::clone(&self.disk), self.dir.clone())
+    }
+
+    /// The first segment that is not dropped.
+    pub fn first_segment(&self) -> u32 {
+        self.head.number - self.lengths.len() as u32
+    }
+
+    /// Bytes of the segments that are not dropped.
+    pub fn bytes(&self) -> u64 {
+        self.lengths.iter().sum::<u64>() + self.tail_len
+    }
+
+    /// The first of the newest segments that together have at most so many bytes; the last segment if it has more.
+    pub fn first_segment_within(&self, bytes_max: u64) -> u32 {
+        let mut bytes = self.tail_len;
+        let fitting = self.lengths.iter().rev().take_while(|len| {
+            bytes += **len;
+            bytes <= bytes_max
+        });
+        self.head.number - fitting.count() as u32
+    }
+
+    /// Closes the last segment, however little it holds. Returns the number of the new one.
+    pub fn close_tail(&mut self) -> Result<u32, LedgerError> {
+        self.refuse_after_failure()?;
+        self.begin_segment(true)?;
+        Ok(self.head.number)
+    }
+
+    /// Lets go of the segments below `first_segment`, whose kept blocks are in this base.
+    pub fn rebase(&mut self, base: Arc<dyn DiskFile>, first_segment: u32) {
+        self.lengths.drain(..first_segment.saturating_sub(self.first_segment()) as usize);
+        self.full.retain(|full| full.head.number >= first_segment);
+        let kept = self.open.split_off(&first_segment);
+        self.opened.sub(std::mem::replace(&mut self.open, kept).len());
+        self.base = Some(base);
+    }
+
     /// Writes a record; it is durable after the next sync.
     pub fn append(&mut self, kind: Kind, number: u64, payload: Bytes) -> Result<Position, LedgerError> {
         self.refuse_after_failure()?;
         if self.is_tail_closed() {
-            self.begin_segment()?;
+            // An empty segment of the wrong format is replaced.
+            self.begin_segment(self.tail_len > segment::HEAD_BYTES as u64 || self.tail_len >= self.segment_bytes)?;
         }
         let packed = if self.is_packing && kind == Kind::Block { packed::pack(&payload) } else { None };
         let (tag, stored) = packed.as_ref().map_or((kind as u8, &payload[..]), |packed| (PACKED_BLOCK, packed));
@@ -105,6 +158,9 @@ impl Files {
 
     /// The file of a segment, opened if need be, and its path for errors.
     pub fn file(&mut self, number: u32) -> Result<(Arc<dyn DiskFile>, PathBuf), LedgerError> {
+        if let Some(base) = self.base.as_ref().filter(|_| number == BASE_SEGMENT) {
+            return Ok((Arc::clone(base), self.dir.join(BASE_NAME)));
+        }
         let path = self.dir.join(segment::segment_name(number));
         if number == self.head.number {
             return Ok((Arc::clone(&self.tail), path));
@@ -174,11 +230,9 @@ impl Files {
         self.tail_len >= self.segment_bytes || self.is_packing && !self.head.is_packed
     }
 
-    fn begin_segment(&mut self) -> Result<(), LedgerError> {
+    fn begin_segment(&mut self, is_kept: bool) -> Result<(), LedgerError> {
         let synced = self.tail.sync();
         self.note_failure(synced)?;
-        // An empty segment of the wrong format is replaced.
-        let is_kept = self.tail_len > segment::HEAD_BYTES as u64 || self.tail_len >= self.segment_bytes;
         let number = self.head.number + u32::from(is_kept);
         let path = || self.dir.join(segment::segment_name(number));
         let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
@@ -186,6 +240,7 @@ impl Files {
         let file = segment::create_segment(&*self.disk, &head)?;
         self.tail_for_sync = self.disk.open(&segment::segment_name(number))?;
         if is_kept {
+            self.lengths.push_back(self.tail_len);
             self.full.push(Full { head: self.head, len: self.tail_len, summary: std::mem::take(&mut self.summary) });
         }
         self.head = head;

@@ -1,5 +1,7 @@
 //! The in-memory index from block numbers to record positions.
 
+use std::collections::BTreeMap;
+
 use super::Tip;
 use super::segment::Position;
 
@@ -13,6 +15,10 @@ pub(super) struct Entry {
 /// 12 bytes for each block of the chain, and as many for its certificate.
 #[derive(Debug, Default)]
 pub(super) struct Index {
+    /// The ledger is pruned below this block.
+    first: u64,
+    /// The blocks below it that are kept.
+    kept: BTreeMap<u64, Entry>,
     blocks: Places,
     certificates: Places,
     height: u64,
@@ -23,21 +29,32 @@ pub(super) struct Index {
 /// Positions by block number. Grows by pages that never move: one list of a million entries would be reallocated now
 /// and then, and leave holes of its size in the heap.
 #[derive(Debug, Default)]
-struct Places(Vec<Option<Box<[Position; PAGE]>>>);
+struct Places {
+    /// How many pages before the first one were pruned.
+    dropped: usize,
+    pages: Vec<Option<Box<[Position; PAGE]>>>,
+}
 
 impl Places {
     fn get(&self, number: u64) -> Option<Position> {
         let at = usize::try_from(number).ok()?;
-        let place = self.0.get(at / PAGE)?.as_ref()?[at % PAGE];
+        let place = self.pages.get((at / PAGE).checked_sub(self.dropped)?)?.as_ref()?[at % PAGE];
         (place != NOWHERE).then_some(place)
     }
 
     fn set(&mut self, number: u64, place: Position) {
         let at = number as usize;
-        if self.0.len() <= at / PAGE {
-            self.0.resize(at / PAGE + 1, None);
+        let page = at / PAGE - self.dropped;
+        if self.pages.len() <= page {
+            self.pages.resize(page + 1, None);
         }
-        self.0[at / PAGE].get_or_insert_with(|| Box::new([NOWHERE; PAGE]))[at % PAGE] = place;
+        self.pages[page].get_or_insert_with(|| Box::new([NOWHERE; PAGE]))[at % PAGE] = place;
+    }
+
+    fn forget_below(&mut self, number: u64) {
+        let dropped = number as usize / PAGE;
+        self.pages.drain(..self.pages.len().min(dropped - self.dropped));
+        self.dropped = dropped;
     }
 }
 
@@ -61,7 +78,47 @@ impl Index {
         self.tip
     }
 
+    /// Every block from this one on is here.
+    pub fn first(&self) -> u64 {
+        self.first
+    }
+
+    /// The numbers of the blocks below the first that are kept.
+    pub fn kept(&self) -> impl Iterator<Item = u64> {
+        self.kept.keys().copied()
+    }
+
+    /// Keeps only these of the blocks up to `last`, which may be beyond the newest one.
+    pub fn rebase(&mut self, last: Tip, kept: BTreeMap<u64, Entry>) {
+        debug_assert!(last.number >= self.first, "the caller checks the number");
+        (self.first, self.kept) = (last.number + 1, kept);
+        self.blocks.forget_below(self.first);
+        self.certificates.forget_below(self.first);
+        if self.height < self.first {
+            (self.height, self.tip) = (self.first, Some(last));
+        }
+        self.certified = self.certified.max(self.first);
+        self.advance();
+    }
+
+    /// The first block that lies in this segment or a later one; the height if there is none.
+    pub fn first_in(&self, segment: u32) -> u64 {
+        let (mut low, mut high) = (self.first, self.height);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if self.blocks.get(middle).is_some_and(|place| place.segment < segment) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        low
+    }
+
     pub fn find(&self, number: u64) -> Option<Entry> {
+        if number < self.first {
+            return self.kept.get(&number).copied();
+        }
         Some(Entry { block: self.blocks.get(number)?, certificate: self.certificates.get(number) })
     }
 

@@ -35,7 +35,8 @@ impl Ledger {
         if tip.number < state.index.height() {
             drop(state);
             let stored = self.read(tip.number)?.map(|stored| stored.header.hash());
-            return if stored == Some(tip.header_hash) {
+            // A state that is older than the first block is compared with the ledger once it has come that far.
+            return if stored.map_or(tip.number < self.first(), |stored| stored == tip.header_hash) {
                 Ok(false)
             } else {
                 Err(LedgerError::Fork { number: tip.number })

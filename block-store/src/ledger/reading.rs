@@ -21,7 +21,12 @@ impl Ledger {
         match self.cached(number) {
             Some(block) => Ok(Some(block)),
             None => {
+                let first = self.first();
                 let read = Stage::Ledger.within(|| self.read_from_files(number));
+                // Pruning may have emptied the file meanwhile.
+                if read.is_err() && self.first() != first {
+                    return self.read(number);
+                }
                 read.inspect_err(|error| self.note_damage(number, error, &self.state()))
             }
         }
@@ -63,10 +68,11 @@ impl Ledger {
         Ok(Some(block))
     }
 
-    /// Accepts a block under a used number only if its header is the stored one.
+    /// Accepts a block under a used number only if its header is the stored one, or that one is pruned.
     pub(super) fn accept_again(&self, block: &StoredBlock) -> Result<(), LedgerError> {
         match self.read(block.number)? {
             Some(stored) if stored.header == block.header => Ok(()),
+            None if block.number < self.first() => Ok(()),
             _ => Err(LedgerError::Fork { number: block.number }),
         }
     }

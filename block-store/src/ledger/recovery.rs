@@ -5,40 +5,59 @@
 //!
 //! Bytes that no sync is known to have covered are written again before they count, see [`write_again`].
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
 use tracing::{debug, warn};
 
+use super::base::{self, Base};
 use super::block::decode_header;
 use super::files::{Files, Tail, explain};
 use super::index::Index;
-use super::segment::{self, BadRecord, FORMAT_VERSION, HEAD_BYTES, Head, HeadError, Kind, Position, Record};
+use super::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position, Record};
 use super::summary::{self, Summary};
 use super::{LedgerError, Tip, damage};
 
-/// Reads the ledger on this disk, which may be empty; errors name `dir` as its location.
-pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<(Files, Index), LedgerError> {
+/// Reads the ledger on this disk, which may be empty; errors name `dir` as its location. Also returns the statement of
+/// a pruned ledger.
+pub(super) fn recover(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    segment_bytes: u64,
+) -> Result<(Files, Index, Option<Bytes>), LedgerError> {
     damage::finish(&*disk)?;
     let mut index = Index::default();
-    let tail = match last_segment(&*disk, dir)? {
-        None => begin(&*disk, dir, 0)?,
-        Some(last) => {
-            (0..last).try_for_each(|number| recover_full(&*disk, dir, number, &mut index))?;
-            recover_last(&*disk, dir, last, &mut index)?
+    let (first, base, statement) = match Base::load(&*disk, dir)? {
+        None => (0, None, None),
+        Some(Base { file, dropped, last, kept, statement }) => {
+            // A crash may have interrupted the pruning, even before the base's name was durable.
+            disk.sync_names()?;
+            base::mark(&*disk, dir, &dropped)?;
+            base::sweep(&*disk, &dropped)?;
+            index.rebase(last, kept);
+            (dropped.end, Some(file), Some(statement))
         }
     };
-    Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?, index))
+    let (lengths, tail) = match last_segment(&*disk, dir, first)? {
+        None => (VecDeque::new(), begin(&*disk, dir, first)?),
+        Some(last) => {
+            let lengths = (first..last).map(|number| recover_full(&*disk, dir, number, &mut index));
+            (lengths.collect::<Result<_, _>>()?, recover_last(&*disk, dir, last, &mut index)?)
+        }
+    };
+    Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths), index, statement))
 }
 
-/// Nothing is appended to this segment any more, so it is read once and gets a summary.
-fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<(), LedgerError> {
+/// Nothing is appended to this segment any more, so it is read once and gets a summary. Returns its length.
+fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<u64, LedgerError> {
     let file = disk.open(&segment::segment_name(number))?;
     let (path, len) = (dir.join(segment::segment_name(number)), file.len()?);
     let head = read_head(&*file, &path, number)?;
     if Summary::load(disk, &head, len).is_some_and(|summary| summary.enter(index)) {
-        return Ok(());
+        return Ok(len);
     }
     let mut summary = Summary::default();
     let Scan { end, bad, .. } = read_records(file, &path, number, len, index, &mut summary)?;
@@ -48,7 +67,7 @@ fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
     if let Err(error) = summary.store(disk, &head, len) {
         debug!(%error, "the next start reads this segment again");
     }
-    Ok(())
+    Ok(len)
 }
 
 fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<Tail, LedgerError> {
@@ -134,6 +153,7 @@ fn read_records(
 fn take(index: &mut Index, record: Record, position: Position) -> Result<(), &'static str> {
     match record.kind {
         Kind::Synced => Ok(()),
+        _ if record.number < index.first() => Ok(()),
         Kind::Certificate if record.number < index.height() => {
             index.certify(record.number, position);
             Ok(())
@@ -155,11 +175,12 @@ fn take(index: &mut Index, record: Record, position: Position) -> Result<(), &'s
     }
 }
 
-/// The greatest number of a segment; those below must all be there.
-fn last_segment(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, LedgerError> {
+/// The greatest number of a segment; those from `first` up to it must all be there.
+fn last_segment(disk: &dyn Disk, dir: &Path, first: u32) -> Result<Option<u32>, LedgerError> {
     let mut numbers: Vec<u32> = disk.list()?.iter().filter_map(|name| segment::segment_number(name)).collect();
+    numbers.retain(|number| *number >= first);
     numbers.sort_unstable();
-    match numbers.iter().zip(0..).find(|(found, wanted)| **found != *wanted) {
+    match numbers.iter().zip(first..).find(|(found, wanted)| **found != *wanted) {
         Some((_, missing)) => {
             let file = dir.join(segment::segment_name(missing));
             Err(LedgerError::Damaged { file, offset: 0, what: "it is missing, and a later segment is there" })
@@ -179,8 +200,9 @@ fn read_head(file: &dyn DiskFile, path: &Path, number: u32) -> Result<Head, Ledg
         Ok(_) => Err(damaged("the head of another segment")),
         Err(HeadError::NotASegment) => Err(damaged("not the head of a segment")),
         Err(HeadError::Checksum) => Err(damaged("a head with a wrong checksum")),
+        Err(HeadError::Version(PRUNED_VERSION)) => Err(damaged("it was pruned, and the file `pruned` is missing")),
         Err(HeadError::Version(found)) => {
-            Err(LedgerError::Version { file: path.to_owned(), found, known: FORMAT_VERSION })
+            Err(LedgerError::Version { file: path.to_owned(), found, known: PRUNED_VERSION })
         }
     }
 }

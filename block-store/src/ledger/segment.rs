@@ -7,7 +7,7 @@
 //! have changed. The salt, unknown to clients, keeps the content of a block from posing as a `Synced` record.
 //!
 //! Version 1 has the kinds 1 to 3 ([`Kind`]). Version 2 adds kind 4 ([`PACKED_BLOCK`]): a block in its [`packed`] form.
-//! A ledger may have segments of both versions.
+//! A ledger may have segments of both versions. Version 3 is a head alone, in place of a segment 0 that was pruned.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
@@ -40,9 +40,14 @@ impl Head {
 
     /// The bytes at the start of the file.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_as(if self.is_packed { FORMAT_VERSION } else { PLAIN_VERSION })
+    }
+
+    /// The same with this format version.
+    pub fn encode_as(&self, version: u32) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES);
         out.put_slice(MAGIC);
-        out.put_u32(if self.is_packed { FORMAT_VERSION } else { PLAIN_VERSION });
+        out.put_u32(version);
         out.put_u32(self.number);
         out.put_slice(&self.salt);
         out.put_u32(crc32c::crc32c(&out));
@@ -307,8 +312,14 @@ const READ_BYTES: usize = 1024 * 1024;
 const PREFIX: &str = "blocks-";
 const SUFFIX: &str = ".seg";
 const MAGIC: &[u8; 8] = b"ordblock";
-/// The latest format that this program reads and writes.
-pub(super) const FORMAT_VERSION: u32 = 2;
+/// The file with what a pruned ledger keeps of its dropped segments.
+pub(super) const BASE_NAME: &str = "pruned";
+/// Stands for that file in a [`Position`].
+pub(super) const BASE_SEGMENT: u32 = u32::MAX;
+/// The version of the head that replaces segment 0, at which releases without pruning stop.
+pub(super) const PRUNED_VERSION: u32 = 3;
+/// The latest format of segments that hold records.
+const FORMAT_VERSION: u32 = 2;
 /// The format without packed blocks.
 const PLAIN_VERSION: u32 = 1;
 /// Length of [`Head::salt`].

@@ -50,9 +50,11 @@ impl Summary {
     }
 
     /// Enters the records into the index. False, and nothing is changed, if they do not follow from what is there.
+    /// Those of pruned blocks are passed over.
     pub fn enter(&self, index: &mut Index) -> bool {
-        let mut height = index.height();
-        for (kind, number, _) in &self.records {
+        let (first, mut height) = (index.first(), index.height());
+        let records = || self.records.iter().filter(|(_, number, _)| *number >= first);
+        for (kind, number, _) in records() {
             let fits = if *kind == Kind::Block { *number == height } else { *number < height };
             if !fits {
                 return false;
@@ -60,16 +62,18 @@ impl Summary {
             height += u64::from(*kind == Kind::Block);
         }
         let previous_hash = index.tip().map_or([0; 32], |tip| tip.header_hash);
-        if self.blocks.is_some_and(|ends| ends.previous_hash != previous_hash) {
+        let is_whole = self.records.iter().all(|(kind, number, _)| *kind != Kind::Block || *number >= first);
+        if is_whole && self.blocks.is_some_and(|ends| ends.previous_hash != previous_hash) {
             return false;
         }
-        for (kind, number, position) in &self.records {
+        let ends = self.blocks.filter(|_| height > index.height());
+        for (kind, number, position) in records() {
             match kind {
                 Kind::Block => index.push(*position),
                 _ => index.certify(*number, *position),
             }
         }
-        if let Some(ends) = self.blocks {
+        if let Some(ends) = ends {
             index.set_tip(Tip { number: height - 1, header_hash: ends.last_hash });
         }
         true

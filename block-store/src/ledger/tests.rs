@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod chain;
+mod pruning;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -466,7 +467,7 @@ fn another_format_version_is_refused() {
     let checksum = crc32c::crc32c(&head[..32]);
     head[32..36].copy_from_slice(&checksum.to_be_bytes());
     fs::write(&path, head).unwrap();
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Version { found: 9, known: 2, .. })));
+    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Version { found: 9, known: 3, .. })));
 }
 
 #[test]

@@ -136,6 +136,12 @@ impl Certificate {
         &self.0.subject_text
     }
 
+    /// The issuer for display.
+    #[must_use]
+    pub fn issuer_text(&self) -> String {
+        self.0.issuer.to_string()
+    }
+
     /// `SubjectPublicKeyInfo` in DER: what a consenter is pinned by.
     #[must_use]
     pub fn spki_der(&self) -> &Bytes {

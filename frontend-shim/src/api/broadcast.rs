@@ -44,6 +44,7 @@ use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
+use crate::audit::{Answer, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
@@ -130,6 +131,7 @@ impl BroadcastHandler {
         Answers {
             handler: self,
             authorisation,
+            caller: None,
             envelopes: Some(envelopes),
             entering: None,
             validated: InOrder::Empty,
@@ -151,7 +153,7 @@ impl BroadcastHandler {
     fn refuse_unread(&self, refusal: Refusal) -> BoxFuture<'static, Validated> {
         let with = CountedWith::Unknown(self.counters.clone());
         let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
-        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling }))
+        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None }))
     }
 
     /// Validates an envelope as soon as there is room, or refuses it while its client can still try another orderer.
@@ -182,8 +184,8 @@ impl BroadcastHandler {
                     Validation::Deferred(result) => result.await,
                 }
             };
-            let refused = |refusal| Judged { channel: None, header_type: None, verdict: Err(refusal) };
-            let Judged { channel, header_type, verdict } = match timeout_at(deadline, finishing).await {
+            let refused = |refusal| (Judged { channel: None, header_type: None, verdict: Err(refusal) }, None);
+            let (Judged { channel, header_type, verdict }, entry) = match timeout_at(deadline, finishing).await {
                 Ok(Some(result)) => result,
                 Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
                 Err(_) => refused(SubmitError::Overloaded.into()),
@@ -191,7 +193,7 @@ impl BroadcastHandler {
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, handling: Handling { with, header_type, times } }
+            Validated { verdict, handling: Handling { with, header_type, times }, entry }
         })
     }
 
@@ -226,12 +228,15 @@ struct Validated {
     /// With the deadline of its answer.
     verdict: Result<(Admitted, Instant), Refusal>,
     handling: Handling,
+    /// For the audit log, if it is a config update.
+    entry: Option<Box<Entry>>,
 }
 
 /// The final result for an envelope.
 struct Outcome {
     result: Result<(), Refusal>,
     handling: Handling,
+    call: Option<Box<Call>>,
 }
 
 /// An envelope that waits for room; then it is being validated.
@@ -241,6 +246,8 @@ type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 pub struct Answers<R, E> {
     handler: Arc<BroadcastHandler>,
     authorisation: Authorisation,
+    /// Whom the audit log names for the stream's config updates. Without one they get no entry here.
+    caller: Option<Arc<Caller>>,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
@@ -251,6 +258,17 @@ pub struct Answers<R, E> {
     waiting: InOrder<Outcome>,
     /// The error of the client's side, passed on after the last answer.
     broken: VecDeque<E>,
+}
+
+impl<R, E> Answers<R, E> {
+    pub(crate) fn called_by(self, caller: Option<Arc<Caller>>) -> Self {
+        Self { caller, ..self }
+    }
+
+    fn begin_call(&self, mut entry: Entry, is_valid: bool) -> Option<Box<Call>> {
+        entry.caller = Some(self.caller.clone()?);
+        Some(Box::new(self.handler.channels.audit()?.begin_update(is_valid, entry)))
+    }
 }
 
 impl<R, M, E> Answers<R, E>
@@ -309,7 +327,8 @@ where
 
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Validated { verdict, mut handling })) = self.validated.poll_next(cx) {
+        while let Poll::Ready(Some(Validated { verdict, mut handling, entry })) = self.validated.poll_next(cx) {
+            let call = entry.and_then(|entry| self.begin_call(*entry, verdict.is_ok()));
             match verdict {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
@@ -318,13 +337,13 @@ where
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());
-                        Outcome { result, handling }
+                        Outcome { result, handling, call }
                     }));
                 }
                 Err(refusal) => {
                     // Its answer will end the stream, so nothing after it may be ordered.
                     self.stop_reading();
-                    let outcome = Outcome { result: Err(refusal), handling };
+                    let outcome = Outcome { result: Err(refusal), handling, call };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
                 }
             }
@@ -346,7 +365,7 @@ where
         self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
     }
 
-    fn on_answer(&mut self, Outcome { result, handling }: Outcome) -> Bytes {
+    fn on_answer(&mut self, Outcome { result, handling, call }: Outcome) -> Bytes {
         let (status, info) = match result {
             Ok(()) => (Status::Success, String::new()),
             Err(refusal) => {
@@ -357,6 +376,9 @@ where
                 (refusal.status, bounded(&refusal.info).into_owned())
             }
         };
+        if let Some(mut call) = call {
+            call.answered(Answer::new(status.as_str_name(), &info), status == Status::Success);
+        }
         self.handler.counters.on_broadcast_answered(status);
         handling.with.on_broadcast_answered(handling.header_type, status, handling.times);
         if status == Status::Success {

@@ -49,6 +49,7 @@ use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
 use crate::api::grpc_frame::put_frame;
 use crate::api::throttle::Throttle;
 pub use crate::api::throttle::{ThrottledAs, Throttling};
+use crate::audit::Caller;
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedCall, Counters, Method};
 use crate::limits::{
@@ -67,6 +68,8 @@ pub struct Service {
     messages: Arc<MessageRoom>,
     transport: TransportLimits,
     throttle: Option<Arc<Throttle>>,
+    /// The other end of the connection that this clone serves, if the process has an audit log.
+    caller: Option<Arc<Caller>>,
 }
 
 /// How much a process serves at a time. Clients of one host have half of it.
@@ -121,6 +124,7 @@ impl Service {
             messages: Arc::default(),
             transport: TransportLimits::default(),
             throttle: None,
+            caller: None,
         }
     }
 
@@ -163,7 +167,14 @@ impl Service {
         self
     }
 
-    /// Answers one envelope as if it had come on a Broadcast stream of its own.
+    /// The services for one connection. The audit log names this caller for its updates, instead of only its address.
+    #[must_use]
+    pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
+        self.caller = self.channels.audit().map(|_| Arc::new(caller()));
+        self
+    }
+
+    /// Answers one envelope as if it had come on a Broadcast stream of its own. It gets no entry in the audit log.
     pub async fn broadcast(&self, envelope: Bytes) -> BroadcastResponse {
         let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
         let answer = self.broadcast.answer(envelopes).next().await;
@@ -213,7 +224,8 @@ impl Service {
                     Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
                     None => messages.right_stream(),
                 };
-                let mut answers = Box::new(Arc::clone(&self.broadcast).answer_received(messages, authorisation));
+                let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
+                let mut answers = Box::new(answers.called_by(self.caller.clone()));
                 // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered soon.
                 let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
                     Poll::Pending if !answers.owes_answer() => Poll::Ready(None),

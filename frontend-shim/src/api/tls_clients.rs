@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::api::deliver::ClientConnection;
 use crate::api::handshakes::Handshakes;
 use crate::api::service::{Service, ThrottledAs};
+use crate::audit::Caller;
 
 /// Must the requests of a connection name the client's certificate?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub async fn serve_tls(
             match shake_hands(stream, config).await {
                 Ok(stream) => {
                     let client = client_connection(address.to_string(), stream.get_ref().1, binding);
+                    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                    let service = service.called_by(|| caller_showing(&client.address, chain, binding));
                     tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
                 }
                 Err(error) => tracing::debug!("no TLS with {address}: {error}"),
@@ -80,6 +83,16 @@ pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: Ce
             ClientConnection { throttled_as, ..ClientConnection::unbound(address) }
         }
     }
+}
+
+/// The same client for the audit log. Only a listener that requires certificates verifies them.
+#[must_use]
+pub fn caller_showing(address: &str, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> Caller {
+    Caller::over_tls(
+        address,
+        chain.first().map(|certificate| &certificate[..]),
+        binding == CertificateBinding::Required,
+    )
 }
 
 async fn shake_hands(

@@ -209,7 +209,8 @@ impl Collector {
         if self.channel.ledger().height() <= self.number {
             return Ok(false);
         }
-        let stored = self.channel.ledger().read(self.number)?.ok_or(HistoryError::Missing(self.number))?;
+        // The node may just have gone on at the start of a pruned ledger.
+        let Some(stored) = self.channel.ledger().read(self.number)? else { return Ok(true) };
         if stored.header.hash() != certified.header_hash(self.number) {
             return Err(CollectorError::Diverged(self.number));
         }

@@ -23,6 +23,7 @@ use serde::de::Error as _;
 pub use self::error::SettingsError;
 use self::file::Written;
 use crate::admission::authentication::Authentication;
+use crate::audit::AuditSettings;
 use crate::identity::local_msp::LocalMsp;
 
 /// The resolved settings of a standalone frontend.
@@ -84,18 +85,31 @@ pub struct ChannelSettings {
 }
 
 impl Settings {
-    /// Reads a configuration file and everything it names.
+    /// Reads a configuration file and everything it names, for a frontend without an audit log.
     ///
     /// # Errors
     /// [`SettingsError`]: what is wrong, and in which file.
     pub fn load(path: &Path) -> Result<Self, SettingsError> {
+        let (settings, audit) = Self::load_with_audit(path)?;
+        if audit.is_some() {
+            tracing::warn!("{}: [audit] is ignored, because this program keeps no audit log", path.display());
+        }
+        Ok(settings)
+    }
+
+    /// Like [`Settings::load`], and also gives the section `[audit]`.
+    ///
+    /// # Errors
+    /// See [`Settings::load`].
+    pub fn load_with_audit(path: &Path) -> Result<(Self, Option<AuditSettings>), SettingsError> {
         let text = input_files::read_text(path)
             .map_err(|error| SettingsError::Unreadable { path: error.path, source: error.cause.into() })?;
-        let written: Written = input_files::toml::read(&text).map_err(|error| SettingsError::Syntax {
+        let mut written: Written = input_files::toml::read(&text).map_err(|error| SettingsError::Syntax {
             path: path.into(),
             source: toml::de::Error::custom(error).into(),
         })?;
-        written.resolve(path)
+        let audit = written.audit.take().map(|audit| audit.resolve(path));
+        Ok((written.resolve(path)?, audit))
     }
 }
 

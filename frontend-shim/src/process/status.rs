@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::client::{FetchError, fetch, order};
-pub use self::server::{MakeReport, serve, serve_with};
+pub use self::server::{MakeReport, PeerUser, serve, serve_with};
 pub use self::token::TokenReport;
+use crate::audit::AuditReport;
 use crate::channels::Channels;
 pub use crate::channels::traffic::{Counters, CountersReport};
 
@@ -57,9 +58,16 @@ impl AsRef<BTreeMap<String, serde_json::Value>> for StatusReport {
 }
 
 impl StatusReport {
-    /// A report of the channels and counters, without sections.
+    /// The state of the audit logs; empty if the process has none.
+    #[must_use]
+    pub fn audit(&self) -> Vec<AuditReport> {
+        self.sections.get(AuditReport::SECTION).and_then(|section| Vec::deserialize(section).ok()).unwrap_or_default()
+    }
+
+    /// A report of the channels and counters, with no section but that of the audit log.
     #[must_use]
     pub fn of(channels: &Channels, counters: &Counters) -> Self {
+        let audit = channels.audit().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
         let channels = channels.list().into_iter().map(|channel| {
             let heights = *channel.ledger().watch().borrow();
             ChannelReport {
@@ -77,7 +85,7 @@ impl StatusReport {
             complaints: Vec::new(),
             channels: channels.collect(),
             counters: counters.report(),
-            sections: BTreeMap::new(),
+            sections: audit.map(|audit| (AuditReport::SECTION.to_owned(), audit)).into_iter().collect(),
         }
     }
 }

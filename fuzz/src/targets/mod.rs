@@ -37,6 +37,7 @@ pub const TARGETS: &[Target] = &[
     checkpoint::CERTIFICATE,
     checkpoint::DAMAGE,
     credentials::CREDENTIALS,
+    protocol::evidence::EVIDENCE,
     command::BODY,
     snapshot::SNAPSHOT,
     envelope::ENVELOPE,

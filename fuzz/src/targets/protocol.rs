@@ -2,6 +2,7 @@
 //!
 //! One value has one encoding, so accepted input encodes to the same bytes again.
 
+pub mod evidence;
 mod seeds;
 
 use bytes::Bytes;

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod evidence;
 mod false_blocks;
 mod false_node;
 mod false_votes;
@@ -105,6 +106,7 @@ async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
         wait_for_line(&network, id, "no correct replica does this: double vote").await;
         let honest = network.ordering(id).await.unwrap().misbehaviour;
         assert!(honest.iter().all(|it| it.replica == LIAR), "{honest:?}");
+        evidence::convicts_only_the_liar(&network, id).await;
     }
     all_is_well(&network, load).await;
     lying.abort();

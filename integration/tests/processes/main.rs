@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod audit;
 mod config_updates;
 mod crashes;
 mod fabric_material;
@@ -12,6 +13,7 @@ mod lost_disks;
 mod ordering;
 mod overload;
 mod own_tls;
+mod pruning;
 mod releases;
 mod session_numbers;
 mod settings;

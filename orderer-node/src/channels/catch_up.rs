@@ -33,7 +33,7 @@ pub(crate) mod tests;
 mod tip_sync;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use block_store::group::OrderingGroup;
@@ -84,6 +84,7 @@ pub struct BlockCatchUp {
 #[derive(Debug)]
 struct Running {
     ledger: Arc<Ledger>,
+    is_starved: Arc<AtomicBool>,
     stop: CancellationToken,
 }
 
@@ -187,10 +188,17 @@ impl BlockCatchUp {
         if !running.contains_key(channel) {
             let (ledger, stop) = (Arc::clone(ledger), self.stop.child_token());
             let fetching = ChannelCatchUp::new(&self.shared, channel.clone(), Arc::clone(&ledger), style, taken_up_at);
+            let is_starved = Arc::clone(&fetching.is_starved);
             tokio::spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
-            running.insert(channel.clone(), Running { ledger, stop });
+            running.insert(channel.clone(), Running { ledger, is_starved, stop });
         }
         Ok(true)
+    }
+
+    /// Has every source failed to give this channel what it lacks, since the last one gave something?
+    pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running.get(channel).is_some_and(|running| running.is_starved.load(Ordering::Relaxed))
     }
 
     /// Stops fetching for a channel.

@@ -5,6 +5,7 @@
 //! `Accept`, names, body, and last the channel itself.
 
 mod answer;
+mod audit;
 mod channel_info;
 mod errors;
 mod form;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use frontend_shim::channels::Channels;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
@@ -101,12 +103,27 @@ pub async fn serve(
     registrar: Arc<dyn Registrar>,
     stop: CancellationToken,
 ) -> Result<HttpHandle, AdminError> {
+    serve_audited(address, tls, settings, registrar, None, stop).await
+}
+
+/// Like [`serve`], and records every call in the audit log of these channels' process, if it has one.
+pub(crate) async fn serve_audited(
+    address: &str,
+    tls: Option<&HttpTls>,
+    settings: ParticipationSettings,
+    registrar: Arc<dyn Registrar>,
+    channels: Option<Channels>,
+    stop: CancellationToken,
+) -> Result<HttpHandle, AdminError> {
     if tls.is_some_and(|tls| !tls.client_auth_required) {
         return Err(AdminError::ClientAuthNotRequired);
     }
-    let server = HttpServer::bind(address, tls).await?;
+    let (mut server, mut router) = (HttpServer::bind(address, tls).await?, router(registrar, settings));
+    if let Some(auditor) = channels.and_then(audit::Auditor::of) {
+        (server, router) = auditor.attach(server, router);
+    }
     let limits = HttpLimits { connections_max: ADMINISTRATORS_MAX, ..HttpLimits::default() };
-    Ok(server.start(router(registrar, settings), limits, stop))
+    Ok(server.start(router, limits, stop))
 }
 
 /// Connections at once. Each may hold a form in memory.

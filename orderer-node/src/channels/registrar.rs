@@ -179,6 +179,7 @@ impl Registrar {
         let joins = taking_over.await.context("taking over chains")??;
         registrar.0.take_up(joins.joined).await?;
         tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
+        tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life.ledger_bytes_max));
         Ok(registrar)
     }
 

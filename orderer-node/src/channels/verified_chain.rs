@@ -13,7 +13,7 @@ use fabric_proto::metadata::{last_config_index, parse_signatures_slot, signature
 use prost::Message as _;
 
 /// What the next block has to fit.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct VerifiedChain {
     next: u64,
     previous_hash: Option<[u8; 32]>,
@@ -113,6 +113,13 @@ impl VerifiedChain {
         header.previous_hash != ours[..] && rules.verifier.verify_block(block, self.next, None).is_ok()
     }
 
+    /// Goes on at a later block under the same configuration. Only its signatures vouch for that one.
+    pub(crate) fn skip_to(&mut self, number: u64) {
+        if number > self.next {
+            (self.next, self.previous_hash) = (number, None);
+        }
+    }
+
     /// Goes on after a block that has been stored.
     pub(crate) fn advance(&mut self, block: VerifiedBlock) {
         self.next = block.number + 1;
@@ -127,6 +134,11 @@ impl VerifiedBlock {
     /// The hash of its header.
     pub(crate) const fn hash(&self) -> [u8; 32] {
         self.hash
+    }
+
+    /// The block with those of its signatures that count.
+    pub(crate) fn encoded(&self) -> Bytes {
+        self.encoded.clone()
     }
 
     /// What it configures, if it is a config block.

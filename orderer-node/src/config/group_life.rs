@@ -12,11 +12,13 @@ pub struct GroupLife {
     pub level: Level,
     /// How long a group without channels must be quiet before it ends.
     pub rest_time: Duration,
+    /// The size above which the ledger of a channel is pruned.
+    pub ledger_bytes_max: Option<u64>,
 }
 
 impl Default for GroupLife {
     fn default() -> Self {
-        Self { level: Level::FIRST, rest_time: Duration::from_secs(300) }
+        Self { level: Level::FIRST, rest_time: Duration::from_secs(300), ledger_bytes_max: None }
     }
 }
 
@@ -31,5 +33,14 @@ impl GroupLife {
     /// The same of the rest time. A group that starts again needs some time to be of use.
     pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
+    }
+
+    /// The same of the bound on ledgers, which is written in MiB. 0 stands for none.
+    pub(crate) fn ledger_bytes_max(written: Option<u32>) -> Result<Option<u64>, &'static str> {
+        match written {
+            None | Some(0) => Ok(None),
+            Some(1..128) => Err("must be 0 for no bound, or at least 128: a ledger is pruned in files of 64 MiB"),
+            Some(mib) => Ok(Some(u64::from(mib) << 20)),
+        }
     }
 }

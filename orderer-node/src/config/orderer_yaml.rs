@@ -27,6 +27,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
+use frontend_shim::audit::AuditSettings;
 use input_files::yaml::{self, NotYaml};
 
 use self::collect::Collection;
@@ -35,8 +36,8 @@ pub use self::error::{OrdererYamlError, Origin};
 pub(crate) use self::journals::holds_journals;
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;
-use crate::config::Resolved;
 use crate::config::needed_files::needed_files;
+use crate::config::{NO_AUDIT_LOG, Resolved};
 
 /// A configuration that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,16 +59,37 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
     load_settings(environment, working_dir).map(|(loaded, _)| loaded)
 }
 
-/// As [`load`], for a node that is about to start.
+/// As [`load`], for a node that is about to start without an audit log.
 ///
 /// # Errors
-/// Also a file that the node needs and cannot open, with the key and the line or variable that names it.
+/// Also a file that the node needs and cannot open, with the key and the line or variable that names it; and
+/// `BFT.Audit.Dir`.
 pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
+    let (loaded, settings) = load_checked(environment, working_dir)?;
+    match resolve::audit(&settings)? {
+        None => Ok(loaded),
+        Some(_) => Err(settings.wrong("BFT.Audit.Dir", NO_AUDIT_LOG)),
+    }
+}
+
+/// As [`load_and_check`], and gives `BFT.Audit` for [`crate::node::run_with_audit`].
+///
+/// # Errors
+/// As [`load`], and a file that the node needs and cannot open.
+pub fn load_with_audit(
+    environment: &Environment,
+    working_dir: &Path,
+) -> Result<(Loaded, Option<AuditSettings>), OrdererYamlError> {
+    let (loaded, settings) = load_checked(environment, working_dir)?;
+    Ok((loaded, resolve::audit(&settings)?))
+}
+
+fn load_checked(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
     let (loaded, settings) = load_settings(environment, working_dir)?;
     for file in needed_files(&loaded.config) {
         input_files::check_readable(file.path).map_err(|error| paths::unreadable(&settings, file.yaml_key, &error))?;
     }
-    Ok(loaded)
+    Ok((loaded, settings))
 }
 
 fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {

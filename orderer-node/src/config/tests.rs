@@ -134,6 +134,7 @@ fn wrong_values_and_contradictions_are_refused_with_their_key() {
         (format!("{MINIMAL}[ordering]\nrequest_timeout_max_ms = 399\n"), "is less than the request timeout"),
         (format!("{MINIMAL}[ordering]\nlevel = 4\n"), "ordering.level: this release has levels 1 to 3, not 4"),
         (format!("{MINIMAL}[ordering]\nrest_time_ms = 5\n"), "ordering.rest_time_ms: must be at least 3 s"),
+        (format!("{MINIMAL}[ordering]\nledger_mib_max = 5\n"), "ordering.ledger_mib_max: must be 0 for no bound"),
         (format!("{MINIMAL}[ordering]\ncheckpoint_interval = 0\n"), "ordering.checkpoint_interval: must be at least 1"),
         (format!("{MINIMAL}[ordering]\nbatch_requests_max = 4097\n"), "must be from 1 to 4096"),
         (format!("{MINIMAL}[ordering]\nwindow = 33\n"), "ordering.window: must be from 1 to 32"),
@@ -175,6 +176,16 @@ fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
     assert_eq!(Config::load(&path).unwrap(), Config::parse(&text, &path).unwrap());
     let error = Config::load_and_check(&path).unwrap_err().to_string();
     assert!(error.contains("node.toml: tls.key: cannot read ") && error.contains("a.key: No such file"), "{error}");
+}
+
+#[test]
+fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("node.toml");
+    std::fs::write(&path, format!("{}[audit]\ndir = 'audit'\n", MINIMAL.replace("/etc/msp", "."))).unwrap();
+    assert_eq!(Config::load_with_audit(&path).unwrap().1.unwrap().dir, folder.path().join("audit"));
+    let error = Config::load_and_check(&path).unwrap_err().to_string();
+    assert!(error.ends_with("audit.dir: is set, but this program keeps no audit log"), "{error}");
 }
 
 #[test]

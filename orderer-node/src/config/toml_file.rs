@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::process::config::sections::{WrittenMsp, WrittenNode, connections_max};
+use frontend_shim::audit::AuditSettings;
+use frontend_shim::process::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use input_files::toml::TomlError;
 use input_files::unknown_key;
 use replica_host::journal::Durability;
@@ -21,8 +22,8 @@ use self::ordering::WrittenOrdering;
 use super::needed_files::needed_files;
 use super::{
     Authentication, CERTIFICATE_EXPIRY_WARNING, CertificateFiles, ClusterListen, Contradiction, GrpcLimits,
-    ListenAddress, LocalMspFiles, MetricsProvider, NotAnAddress, Participation, Resolved, Sockets, Throttling,
-    TlsFiles, check_sockets,
+    ListenAddress, LocalMspFiles, MetricsProvider, NO_AUDIT_LOG, NotAnAddress, Participation, Resolved, Sockets,
+    Throttling, TlsFiles, check_sockets,
 };
 
 /// Why a configuration cannot be used.
@@ -80,22 +81,31 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`]; the text names the file and, where there is one, the line.
     pub fn load(path: &Path) -> Result<Resolved, ConfigError> {
-        let text = input_files::read_text(path)
-            .map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })?;
-        Self::parse(&text, path)
+        Self::parse(&read(path)?, path)
     }
 
-    /// As [`Config::load`], for a node that is about to start.
+    /// As [`Config::load`], for a node that is about to start without an audit log.
     ///
     /// # Errors
-    /// Also a file that the node needs and cannot open, with the key that names it.
+    /// Also a file that the node needs and cannot open, with the key that names it; and a section `[audit]`.
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
-        let config = Self::load(path)?;
+        match Self::load_with_audit(path)? {
+            (config, None) => Ok(config),
+            (_, Some(_)) => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
+        }
+    }
+
+    /// As [`Config::load_and_check`], and gives the section `[audit]` for [`crate::node::run_with_audit`].
+    ///
+    /// # Errors
+    /// As [`Config::load`], and a file that the node needs and cannot open.
+    pub fn load_with_audit(path: &Path) -> Result<(Resolved, Option<AuditSettings>), ConfigError> {
+        let (config, audit) = resolve(&read(path)?, path)?;
         for file in needed_files(&config) {
             input_files::check_readable(file.path)
                 .map_err(|error| Place { path }.wrong(file.toml_key, format!("cannot read {error}")))?;
         }
-        Ok(config)
+        Ok((config, audit))
     }
 
     /// Resolves the text of a file that is, or would be, at `path`.
@@ -103,9 +113,18 @@ impl Config {
     /// # Errors
     /// As [`Config::load`], except for the reading.
     pub fn parse(text: &str, path: &Path) -> Result<Resolved, ConfigError> {
-        let written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
-        written.resolve(path)
+        resolve(text, path).map(|(config, _)| config)
     }
+}
+
+fn read(path: &Path) -> Result<String, ConfigError> {
+    input_files::read_text(path).map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })
+}
+
+fn resolve(text: &str, path: &Path) -> Result<(Resolved, Option<AuditSettings>), ConfigError> {
+    let mut written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
+    let audit = written.audit.take().map(|audit| audit.resolve(path));
+    Ok((written.resolve(path)?, audit))
 }
 
 /// What was written.
@@ -136,6 +155,7 @@ struct Written {
     ordering: WrittenOrdering,
     #[serde(default)]
     sockets: WrittenSockets,
+    audit: Option<WrittenAudit>,
     admin: Option<WrittenHttp>,
     operations: Option<WrittenHttp>,
     #[serde(default)]

@@ -396,7 +396,8 @@ impl Application {
         let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
         if block.header.number < channel.ledger.height() {
             let stored = channel.ledger.read(block.header.number)?;
-            if stored.is_none_or(|stored| stored.header != block.header) {
+            // A pruned block is compared through the hash in the next one that is kept.
+            if stored.is_some_and(|stored| stored.header != block.header) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
             }

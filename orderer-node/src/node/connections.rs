@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use frontend_shim::api::service::Service;
-use frontend_shim::api::tls_clients::{CertificateBinding, client_showing};
+use frontend_shim::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::stages::Stage;
@@ -28,7 +28,8 @@ pub(super) async fn serve_clients(
     let binding = if binds { CertificateBinding::Required } else { CertificateBinding::NotRequired };
     while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
         let client = client_showing(peer.to_string(), &certificates, binding);
-        let (service, shutdown) = (service.clone(), shutdown.clone());
+        let service = service.clone().called_by(|| caller_showing(&client.address, &certificates, binding));
+        let shutdown = shutdown.clone();
         tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
     }
 }

@@ -24,7 +24,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::body::{BodyError, read_body};
+pub(crate) use self::client_auth::ClientCertificate;
 pub use self::client_auth::{Visitor, require_certificate};
+use self::connection::{Handshake, OnRefused};
 pub use self::tls::HttpTls;
 
 /// Bounds of one server.
@@ -75,7 +77,7 @@ pub enum HttpServerError {
 pub struct HttpServer {
     tcp: TcpListener,
     address: SocketAddr,
-    tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<Handshake>,
 }
 
 /// A running server. Dropping it does not end it; cancelling the token it was started with does.
@@ -102,7 +104,16 @@ impl HttpServer {
             None => TcpListener::bind(address).await.map_err(explain)?,
         };
         let address = tcp.local_addr().map_err(explain)?;
-        Ok(Self { tcp, address, tls: tls.map(HttpTls::server_config).transpose()? })
+        let tls = tls.map(HttpTls::server_config).transpose()?.map(|config| Handshake { config, on_refused: None });
+        Ok(Self { tcp, address, tls })
+    }
+
+    /// Tells `report` of every client that violates TLS or fails its authentication.
+    pub(crate) fn on_refused(mut self, report: impl Fn(SocketAddr, &TlsError) + Send + Sync + 'static) -> Self {
+        if let Some(tls) = &mut self.tls {
+            tls.on_refused = Some(Arc::new(report) as Arc<OnRefused>);
+        }
+        self
     }
 
     /// Where it listens; the port is the real one if 0 was asked for.

@@ -22,8 +22,8 @@ use replica_host::stages::StageReport;
 
 pub use self::journal::JournalReport;
 use self::levels::LevelReport;
-use self::node_report::section;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
+use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::text::text;
 use crate::channels::registrar::{HostedGroup, Registrar};
@@ -59,6 +59,10 @@ impl NodeStatus {
         let warnings = self.registrar.warnings();
         if !warnings.is_empty() {
             section(&mut client_side.sections, "warnings", &warnings);
+        }
+        let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
+        if !pruned.is_empty() {
+            section(&mut client_side.sections, "pruned", &pruned);
         }
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);

@@ -50,7 +50,9 @@ impl Pusher {
 
     async fn run(&self, from: u64, mut until: watch::Receiver<u64>) {
         let mut heights = self.joined.ledger.watch();
-        for number in from.max(1).. {
+        let mut number = from.max(1);
+        loop {
+            number = self.skip_pruned(number);
             if until.wait_for(|until| number < *until).await.is_err() {
                 return;
             }
@@ -60,7 +62,19 @@ impl Pusher {
             if self.is_of_next_group(number) || !self.push_decided(number).await {
                 return;
             }
+            number += 1;
         }
+    }
+
+    /// The first block from this one on that can be pushed. The frontend needs those before it from other nodes.
+    fn skip_pruned(&self, number: u64) -> u64 {
+        let first = self.joined.ledger.first();
+        if number < first && self.bodies == Bodies::Pushed {
+            tracing::warn!(channel = %self.channel, number, first,
+                "a frontend asks for blocks that are pruned here; it needs a quorum of nodes that have them, or \
+                 a copy of a ledger (docs/pruning.md#standalone-frontends)");
+        }
+        number.max(first)
     }
 
     /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing

@@ -11,6 +11,7 @@ use super::misbehaviour::MisbehaviourCounts;
 use super::vote_arrivals::VoteArrivals;
 use super::waiting_room::WaitingRoom;
 use crate::application::{Rejection, Validator};
+use crate::double_vote::Ballot;
 use crate::fault::{Faults, HostFault};
 use crate::journal::JournalError;
 use crate::keys::store::VoteKeyStore;
@@ -74,6 +75,9 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             Some(Ok((message, Ok(())))) => {
                 if let Message::Vote(signed) = message.value() {
                     self.vote_arrivals.note(from, &signed.vote);
+                }
+                if let Some(ballot) = Ballot::of(message.value()) {
+                    self.misbehaviour.double_votes().note(from, ballot, self.mesh.keyring());
                 }
                 drop(self.inbox.send(Event::Message(message)).await);
             }

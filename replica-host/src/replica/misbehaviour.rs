@@ -5,14 +5,19 @@ use std::sync::{Mutex, PoisonError};
 
 use mod_smart::ReplicaId;
 
+use crate::double_vote::DoubleVotes;
+
 /// Misbehaviour by replica and kind, for log lines, status displays and counters.
 #[derive(Debug, Default)]
-pub struct MisbehaviourCounts(Mutex<BTreeMap<(ReplicaId, String), u64>>);
+pub struct MisbehaviourCounts {
+    counts: Mutex<BTreeMap<(ReplicaId, String), u64>>,
+    double_votes: DoubleVotes,
+}
 
 impl MisbehaviourCounts {
     /// Counts one occurrence, and logs it with the replica whenever the count is a power of two.
     pub fn note(&self, replica: ReplicaId, what: &str) {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         if counts.len() >= MISBEHAVIOURS_MAX && !counts.contains_key(&(replica, what.to_owned())) {
             return;
         }
@@ -26,8 +31,14 @@ impl MisbehaviourCounts {
     /// Each replica and kind with its count.
     #[must_use]
     pub fn read(&self) -> Vec<(ReplicaId, String, u64)> {
-        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         counts.iter().map(|((replica, what), count)| (*replica, what.clone(), *count)).collect()
+    }
+
+    /// The proofs that other members have voted twice.
+    #[must_use]
+    pub const fn double_votes(&self) -> &DoubleVotes {
+        &self.double_votes
     }
 }
 

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use fabric_channel::config_transaction::EnvelopeSigner;
+use fabric_proto::Envelope;
 use fabric_proto::common::HeaderType;
 use futures::future::BoxFuture;
 use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Judged, Rules, Signer, judge_all};
+use crate::admission::{Admissible, Admitted, Judged, Rules, Signer, judge_all};
+use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
 
 /// What the threads of a pool validate envelopes with.
@@ -22,10 +24,13 @@ pub(super) struct Validator {
 
 /// The result for one envelope of a batch.
 pub(super) enum Validation {
-    Done(Judged),
+    Done(Audited),
     /// It is a config update. Gives `None` if its validation panicked.
-    Deferred(BoxFuture<'static, Option<Judged>>),
+    Deferred(BoxFuture<'static, Option<Audited>>),
 }
+
+/// A result, with its entry if it is of a config update and the process has an audit log.
+pub(super) type Audited = (Judged, Option<Box<Entry>>);
 
 impl Validator {
     /// Keeps the order of the envelopes.
@@ -33,10 +38,9 @@ impl Validator {
         // Without a signer, a config update is refused as soon as its type is known.
         let results = self.validate_with(envelopes.clone(), None);
         let finish = |(result, bytes): (Judged, Bytes)| match &self.signer {
-            Some((signer, pool)) if result.header_type == Some(HeaderType::ConfigUpdate.into()) => {
-                self.defer(bytes, signer.clone(), pool)
-            }
-            _ => Validation::Done(result),
+            _ if result.header_type != Some(HeaderType::ConfigUpdate.into()) => Validation::Done((result, None)),
+            Some((signer, pool)) => self.defer(bytes, signer.clone(), pool),
+            None => Validation::Done(self.audited(result, bytes)),
         };
         results.into_iter().zip(envelopes).map(finish).collect()
     }
@@ -44,11 +48,30 @@ impl Validator {
     /// If the pool is full, this thread does the work, which slows the senders down.
     fn defer(&self, update: Bytes, signer: Signer, pool: &ValidationPool) -> Validation {
         let (room, validator) = (pool.try_acquire(update.len()), self.clone());
-        let job = move || validator.validate_with(vec![update], Some(&*signer)).swap_remove(0);
+        let job = move || {
+            let result = validator.validate_with(vec![update.clone()], Some(&*signer)).swap_remove(0);
+            validator.audited(result, update)
+        };
         match room {
             Some(room) => Validation::Deferred(pool.run(room, job)),
             None => Validation::Done(job()),
         }
+    }
+
+    fn audited(&self, result: Judged, update: Bytes) -> Audited {
+        let Some(envelope) = self.channels.audit().and_then(|_| Envelope::decode(update).ok()) else {
+            return (result, None);
+        };
+        let mut entry = Entry::new(Way::Broadcast, "update");
+        entry.channel = Some(Text::name(envelope.channel_id()));
+        let mut scrutiny = Scrutiny::Brief;
+        if let Ok(Admitted { what: Admissible::Update(wrapped), .. }) = &result.verdict {
+            entry.changes = Some(Text::prose(&wrapped.changes));
+            scrutiny = Scrutiny::Full;
+        }
+        let config = result.channel.as_ref().map(|channel| channel.config());
+        entry.update = Some(Update::examine(config.as_deref(), &envelope, scrutiny));
+        (result, Some(Box::new(entry)))
     }
 
     fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<Judged> {

@@ -56,7 +56,8 @@ impl BlockRange {
     /// Turns positions into numbers, or says why there is nothing to serve.
     ///
     /// A stop without a number (unset, or `next_commit`) is 0 as in Fabric: never reached, unless the range begins
-    /// there.
+    /// there. In a pruned ledger `oldest` is the first block of the unbroken chain. Alone, it stays the genesis block,
+    /// which scripts fetch in that way.
     pub(super) fn resolve(
         channel: Arc<Channel>,
         (seek, tolerance): (&SeekInfo, Tolerance),
@@ -69,7 +70,8 @@ impl BlockRange {
         };
         let height = *certified.borrow();
         let next = match start.r#type {
-            Some(Position::Oldest(_)) => 0,
+            Some(Position::Oldest(_)) if start == stop => 0,
+            Some(Position::Oldest(_)) => channel.ledger().first().min(height.saturating_sub(1)),
             Some(Position::Newest(_)) => height.saturating_sub(1),
             Some(Position::Specified(specified)) if specified.number <= height => specified.number,
             Some(Position::NextCommit(_)) => height,
@@ -79,7 +81,10 @@ impl BlockRange {
             Some(Position::Oldest(_)) => next,
             Some(Position::Newest(_)) if start == stop => next,
             Some(Position::Newest(_)) => height.saturating_sub(1),
-            Some(Position::Specified(specified)) if specified.number < next => return Err(Status::BadRequest),
+            Some(Position::Specified(specified)) if specified.number < next => {
+                let is_pruned = matches!(start.r#type, Some(Position::Oldest(_)));
+                return Err(if is_pruned { Status::NotFound } else { Status::BadRequest });
+            }
             Some(Position::Specified(specified)) => specified.number,
             Some(Position::NextCommit(_)) | None => 0,
         };
@@ -230,6 +235,7 @@ impl BlockRange {
         }));
         match reading.await.and_then(|read| read) {
             Ok(Ok(Some(block))) => return Ok(block),
+            Ok(Ok(None)) if number < self.channel.ledger().first() => return Err(Status::NotFound),
             Ok(Ok(None)) => error!(channel = %self.channel.id(), number, "a certified block is not in the ledger"),
             Ok(Err(error)) => error!(channel = %self.channel.id(), number, %error, "a block cannot be read"),
             // The runtime is going down.

@@ -23,6 +23,7 @@ use super::connections::Connection;
 use super::{Service, TransportLimits};
 use crate::api::allowance::Host;
 use crate::api::deliver::ClientConnection;
+use crate::audit::Caller;
 use crate::limits::{
     CANCELLED_STREAMS_WAITING_MAX, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
 };
@@ -47,7 +48,8 @@ impl Service {
             match accepted {
                 Ok((io, address)) => {
                     let client = ClientConnection::unbound(address);
-                    let (service, shutdown) = (self.clone(), shutdown.clone());
+                    let service = self.clone().called_by(|| L::caller(&io, &client.address));
+                    let shutdown = shutdown.clone();
                     tokio::spawn(async move { service.serve_connection(io, client, shutdown).await });
                 }
                 Err(error) => {
@@ -96,7 +98,11 @@ impl Service {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (service, client, transport) = (Arc::new(self.clone()), Arc::new(client), http2_with(self.transport));
+        let service = match self.caller {
+            Some(_) => self.clone(),
+            None => self.clone().called_by(|| Caller::at(&client.address)),
+        };
+        let (service, client, transport) = (Arc::new(service), Arc::new(client), http2_with(self.transport));
         let (ending, shared) = (served.ending.clone(), Arc::clone(&served));
         // Boxed, because hyper and the runtime move the future several times.
         let answer = service_fn(move |request| {
@@ -139,6 +145,10 @@ trait Accept: Sync {
     type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
     fn accept_client(&self) -> impl Future<Output = io::Result<(Self::Io, String)>> + Send;
+
+    fn caller(_io: &Self::Io, address: &str) -> Caller {
+        Caller::at(address)
+    }
 }
 
 impl Accept for TcpListener {
@@ -157,6 +167,10 @@ impl Accept for UnixListener {
 
     async fn accept_client(&self) -> io::Result<(UnixStream, String)> {
         Ok((descriptors::admit(self.accept().await)?.0, "unix socket".to_owned()))
+    }
+
+    fn caller(io: &UnixStream, _: &str) -> Caller {
+        Caller::of_unix(io)
     }
 }
 

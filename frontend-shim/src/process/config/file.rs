@@ -16,7 +16,7 @@ use replica_host::settings::{GroupSettings, SettingsFlaw, WrittenSettings};
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use serde::Deserialize;
 
-use super::sections::{WrittenMsp, WrittenNode, connections_max};
+use super::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use super::{ChannelSettings, ListenerSettings, Settings, SettingsError};
 use crate::admission::authentication::Authentication;
 use crate::identity::local_msp::LocalMsp;
@@ -33,6 +33,7 @@ pub(super) struct Written {
     connections_max: Option<NonZeroU32>,
     identity: WrittenIdentity,
     msp: Option<WrittenMsp>,
+    pub(super) audit: Option<WrittenAudit>,
     #[serde(default)]
     authentication: WrittenAuthentication,
     #[serde(default)]

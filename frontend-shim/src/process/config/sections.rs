@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
+use crate::audit::AuditSettings;
 use crate::identity::token::{KeyId, Pin, TokenSettings};
 use crate::limits::CONNECTIONS_MAX;
 
@@ -60,6 +61,32 @@ struct WrittenKeyId {
 /// The usual error for a wrong type would quote the PIN.
 fn pin<'de, D: Deserializer<'de>>(written: D) -> Result<Pin, D::Error> {
     String::deserialize(written).map(Pin::new).map_err(|_| D::Error::custom("the PIN must stand in quotes"))
+}
+
+/// `[audit]` as it was written.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WrittenAudit {
+    dir: PathBuf,
+    #[serde(default = "default_audit_bytes_max", deserialize_with = "audit_bytes_max")]
+    bytes_max: u32,
+}
+
+impl WrittenAudit {
+    /// The settings of the configuration file at this path.
+    #[must_use]
+    pub fn resolve(self, file: &Path) -> AuditSettings {
+        let base = file.parent().unwrap_or(Path::new(""));
+        AuditSettings { dir: base.join(self.dir), bytes_max: self.bytes_max }
+    }
+}
+
+const fn default_audit_bytes_max() -> u32 {
+    AuditSettings::BYTES_MAX
+}
+
+fn audit_bytes_max<'de, D: Deserializer<'de>>(written: D) -> Result<u32, D::Error> {
+    AuditSettings::check_size(u32::deserialize(written)?).map_err(|why| D::Error::custom(format!("the size {why}")))
 }
 
 /// `[[node]]` as it was written.

@@ -7,17 +7,41 @@
 use std::io;
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::map_request;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::serve::IncomingStream;
 use axum::{Json, Router};
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 
 use super::StatusReport;
+use crate::audit::Caller;
 
 /// Makes a fresh report; called for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
+
+/// The user at the other end of a connection. Further routes find it among the extensions of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerUser(
+    /// Its id, if the system tells.
+    pub Option<u32>,
+);
+
+impl PeerUser {
+    fn of(stream: &UnixStream) -> Self {
+        Self(stream.peer_cred().ok().map(|credentials| credentials.uid()))
+    }
+
+    /// Is it root, or the user that runs this process? Call it within a runtime.
+    #[must_use]
+    pub fn is_owner_or_root(self) -> bool {
+        let is_own = |user| UnixStream::pair().is_ok_and(|(end, _)| Self::of(&end).0 == Some(user));
+        self.0.is_some_and(|user| user == 0 || is_own(user))
+    }
+}
 
 /// Answers status requests on `listener` until it fails. Ends when its task is dropped.
 ///
@@ -33,7 +57,24 @@ pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()>
 /// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
     let router = Router::new().route("/status", get(on_status)).route("/healthz", get(on_healthz)).with_state(report);
-    axum::serve(listener, router.merge(others)).await
+    let router = router.merge(others).layer(map_request(name_peer));
+    axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
+}
+
+#[derive(Clone)]
+struct Peer(Caller, PeerUser);
+
+impl Connected<IncomingStream<'_, UnixListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
+        let user = PeerUser::of(stream.io());
+        Self(Caller::connect_info(stream), user)
+    }
+}
+
+async fn name_peer(ConnectInfo(Peer(caller, user)): ConnectInfo<Peer>, mut request: Request) -> Request {
+    request.extensions_mut().insert(ConnectInfo(caller));
+    request.extensions_mut().insert(user);
+    request
 }
 
 async fn on_status(State(report): State<MakeReport>) -> Json<StatusReport> {

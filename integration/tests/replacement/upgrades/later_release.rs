@@ -42,7 +42,7 @@ const CHANGES: [(&str, Change); 9] = [
     ("stable-", next_version),
     ("blocks-", |file| {
         let records = file.split_off(36);
-        file[11] = 2;
+        file[11] = 3;
         next_version(file);
         file.extend(records);
     }),

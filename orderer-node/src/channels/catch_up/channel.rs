@@ -2,8 +2,9 @@
 
 mod blocks;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use block_store::fetch::{Ask, LINKS_MAX, Told};
@@ -39,6 +40,10 @@ pub(super) struct ChannelCatchUp {
     reading: Option<Reading>,
     /// When a source last delivered something that was missing.
     progress: Instant,
+    /// The sources that have failed since then.
+    failed: BTreeSet<usize>,
+    /// Are they all?
+    pub(super) is_starved: Arc<AtomicBool>,
 }
 
 impl ChannelCatchUp {
@@ -69,6 +74,8 @@ impl ChannelCatchUp {
             source: 0,
             reading: None,
             progress: Instant::now(),
+            failed: BTreeSet::new(),
+            is_starved: Arc::default(),
         }
     }
 
@@ -84,21 +91,46 @@ impl ChannelCatchUp {
     pub(super) async fn fetch_all(&mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let Ok(_place) = shared.places.acquire().await else { return Ok(()) };
-        while let Some(missing) = self.ledger.missing() {
-            let Missing { from, tip } = missing;
-            tracing::info!(channel = %self.channel, from, to = tip.number, "fetching the blocks that are missing here");
-            let (lowest, tops) = self.survey(missing).await?;
-            let mut from = lowest.top() + 1;
-            self.fetch(&lowest).await?;
-            for top in tops.into_iter().rev() {
-                let section = self.link(from, top).await?;
-                self.fetch(&section).await?;
-                from = top.number + 1;
+        let (ledger, mut heights) = (Arc::clone(&self.ledger), self.ledger.watch());
+        loop {
+            let first = ledger.first();
+            let Some(missing) = ledger.missing() else { break };
+            let fetched = tokio::select! {
+                fetched = self.fetch_missing(missing) => fetched,
+                _ = heights.wait_for(|_| ledger.first() != first) => Ok(()),
+            };
+            if ledger.first() == first {
+                fetched?;
+            } else {
+                // The ledger begins at a later block now, so other blocks may be missing.
+                self.hang_up();
+                self.on_progress();
             }
         }
         self.hang_up();
         tracing::info!(channel = %self.channel, height = self.ledger.height(), "the ledger has every block again");
         Ok(())
+    }
+
+    async fn fetch_missing(&mut self, missing: Missing) -> Result<(), Fault> {
+        let Missing { from, tip } = missing;
+        tracing::info!(channel = %self.channel, from, to = tip.number, "fetching the blocks that are missing here");
+        let (lowest, tops) = self.survey(missing).await?;
+        let mut from = lowest.top() + 1;
+        self.fetch(&lowest).await?;
+        for top in tops.into_iter().rev() {
+            let section = self.link(from, top).await?;
+            self.fetch(&section).await?;
+            from = top.number + 1;
+        }
+        Ok(())
+    }
+
+    fn on_progress(&mut self) {
+        self.progress = Instant::now();
+        self.choice.on_progress(self.progress);
+        self.failed.clear();
+        self.is_starved.store(false, Ordering::Relaxed);
     }
 
     /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
@@ -151,7 +183,7 @@ impl ChannelCatchUp {
             section
                 .push(link)
                 .map_err(|broken| Failure::Misbehaved((Misbehaviour::WrongHeader, broken.to_string())))?;
-            self.progress = Instant::now();
+            self.on_progress();
         }
         Ok(())
     }
@@ -190,13 +222,16 @@ impl ChannelCatchUp {
     /// Avoids the source that failed for a while.
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
-        let limits = &shared.limits;
+        let (limits, is_ours) = (&shared.limits, matches!(failure, Failure::Ours(_)));
         let avoided = match failure {
             // No fault of the source, but the pause before the next attempt is made by avoiding it.
             Failure::Ours(Fault::Token(_)) => limits.lacking_avoided,
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
-            Failure::Lacks => limits.lacking_avoided,
+            Failure::Lacks => {
+                self.choice.put_last(self.source, Instant::now() + limits.silent_avoided);
+                limits.lacking_avoided
+            }
             Failure::Misbehaved((misbehaviour, what)) => {
                 self.complain(misbehaviour, &what);
                 limits.liar_avoided
@@ -223,6 +258,10 @@ impl ChannelCatchUp {
                 limits.silent_avoided
             }
         };
+        if !is_ours {
+            self.failed.insert(self.source);
+            self.is_starved.store(self.failed.len() == shared.sources.len(), Ordering::Relaxed);
+        }
         // Whatever the failed source still sends would match no request.
         self.hang_up();
         self.choice.avoid(self.source, Instant::now() + avoided);
@@ -249,7 +288,8 @@ impl ChannelCatchUp {
             if now - self.progress > STUCK_LOG_INTERVAL {
                 self.progress = now;
                 let height = self.ledger.height();
-                tracing::warn!(channel = %self.channel, height, "nobody gives the blocks that are missing here");
+                tracing::warn!(channel = %self.channel, height,
+                    "nobody gives the blocks that are missing here (docs/pruning.md#a-node-that-is-stuck)");
             }
             // With no source at all, this waits until it is cancelled.
             let retry = self.choice.next_free().unwrap_or(now + STUCK_LOG_INTERVAL);

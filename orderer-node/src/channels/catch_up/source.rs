@@ -81,6 +81,8 @@ pub(super) struct SourceChoice(Vec<SourceState>);
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceState {
     avoided_until: Option<Instant>,
+    /// Set if it has lacked a block: the others go first.
+    last_until: Option<Instant>,
     /// Time per block of its last answer. Zero before the first, so that every source is tried once.
     pace: Duration,
 }
@@ -96,12 +98,14 @@ impl SourceChoice {
         Self(vec![SourceState::default(); sources])
     }
 
-    /// The fastest source that is not avoided. The current one stays unless another is much faster, because a new
-    /// connection takes time.
+    /// The fastest source that is neither avoided nor put last. The current one stays unless another is much faster,
+    /// because a new connection takes time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
         let free = self.0.iter().enumerate().filter(|(_, state)| state.is_free(now));
-        let (best, fastest) = free.min_by_key(|(_, state)| state.pace)?;
-        let stays = self.0.get(current).is_some_and(|known| known.is_free(now) && known.pace <= fastest.pace * 2);
+        let (best, fastest) = free.min_by_key(|(_, state)| (state.last_until, state.pace))?;
+        let stays = self.0.get(current).is_some_and(|known| {
+            known.is_free(now) && known.last_until <= fastest.last_until && known.pace <= fastest.pace * 2
+        });
         Some(if stays { current } else { best })
     }
 
@@ -114,8 +118,21 @@ impl SourceChoice {
         self.0[source].avoided_until = Some(until);
     }
 
+    /// Lets all others go first, up to the first progress after `until`. Otherwise two fast sources that have pruned a
+    /// block could take turns for ever.
+    pub(super) fn put_last(&mut self, source: usize, until: Instant) {
+        self.0[source].last_until = Some(until);
+    }
+
+    /// Some source has given something. One that was merely behind must get its place back, or a slow one keeps it.
+    pub(super) fn on_progress(&mut self, now: Instant) {
+        for state in &mut self.0 {
+            state.last_until = state.last_until.filter(|until| *until > now);
+        }
+    }
+
     pub(super) fn on_answered(&mut self, source: usize, pace: Duration) {
-        self.0[source] = SourceState { avoided_until: None, pace };
+        self.0[source] = SourceState { pace, ..SourceState::default() };
     }
 }
 
@@ -123,6 +140,30 @@ impl SourceChoice {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_source_gets_its_turn_while_faster_ones_lack_a_block() {
+        let (now, mut choice) = (Instant::now(), SourceChoice::new(3));
+        choice.on_answered(2, Duration::from_secs(1));
+        for (seconds, (lacking, next)) in (0..).zip([(0, 1), (1, 2), (2, 0), (0, 1)]) {
+            let now = now + Duration::from_secs(seconds * 10);
+            choice.put_last(lacking, now + Duration::from_secs(5));
+            assert_eq!(choice.best(lacking, now), Some(next));
+        }
+    }
+
+    #[test]
+    fn a_fast_source_that_was_behind_once_replaces_a_slow_one_again() {
+        let (now, mut choice) = (Instant::now(), SourceChoice::new(2));
+        let later = now + Duration::from_secs(5);
+        choice.on_answered(0, Duration::from_millis(1));
+        choice.on_answered(1, Duration::from_secs(1));
+        choice.put_last(0, later);
+        choice.on_progress(now);
+        assert_eq!(choice.best(1, now), Some(1));
+        choice.on_progress(later);
+        assert_eq!(choice.best(1, later), Some(0));
+    }
 
     #[test]
     fn everybody_is_tried_once_and_then_the_fastest_that_is_not_avoided() {

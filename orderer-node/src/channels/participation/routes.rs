@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::header::{ACCEPT, LOCATION};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
@@ -19,7 +20,7 @@ use prost::Message as _;
 use super::channel_info::BlockChoiceError;
 use super::{
     BlockChoice, FetchError, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError, UpdateError, answer,
-    form, update_envelope,
+    audit, form, update_envelope,
 };
 
 /// The API as a router: every path, and 404 for all others.
@@ -74,8 +75,8 @@ async fn on_channels(State(api): State<Api>, request: Request<Body>) -> Response
             Ok(()) => answer::list(&api.registrar.list()),
             Err(refused) => refused.into(),
         },
-        Method::POST => api.join(&head.headers, body).await.unwrap_or_else(Response::from),
-        Method::PUT => api.update(&head.headers, body).await.unwrap_or_else(Response::from),
+        Method::POST => api.join(&head, body).await.unwrap_or_else(Response::from),
+        Method::PUT => api.update(&head, body).await.unwrap_or_else(Response::from),
         other => wrong_method(&other, "GET, POST, PUT"),
     }
 }
@@ -124,12 +125,13 @@ async fn on_block(
 }
 
 impl Api {
-    async fn join(&self, headers: &HeaderMap, body: Body) -> Result<Response, Refused> {
-        let bytes = self.only_file(headers, body, "config-block").await?;
+    async fn join(&self, head: &Parts, body: Body) -> Result<Response, Refused> {
+        let bytes = self.only_file(&head.headers, body, "config-block").await?;
         let block = Block::decode(bytes.clone())
             .map_err(|error| bad(format!("cannot unmarshal file part config-block into a block: {error}")))?;
         let bundle = join_block::read(&block).map_err(|error| bad(format!("invalid join block: {error}")))?;
         let config = ChannelConfig::from_bundle(bundle).map_err(|error| bad(format!("cannot join: {error}")))?;
+        audit::note_join(&head.extensions, config.channel_id().as_str(), block.header.as_ref());
         let number = block.header.map_or(0, |header| header.number);
         let channel = config.channel_id().clone();
         match self.registrar.join(JoinBlock { number, bytes, config }).await {
@@ -150,13 +152,14 @@ impl Api {
         }
     }
 
-    async fn update(&self, headers: &HeaderMap, body: Body) -> Result<Response, Refused> {
-        let bytes = self.only_file(headers, body, "config-update-envelope").await?;
+    async fn update(&self, head: &Parts, body: Body) -> Result<Response, Refused> {
+        let bytes = self.only_file(&head.headers, body, "config-update-envelope").await?;
         let envelope = Envelope::decode(bytes.clone()).map_err(|error| {
             bad(format!("cannot unmarshal file part config-update-envelope into an envelope: {error}"))
         })?;
         let name = update_envelope::channel_of(&envelope)
             .map_err(|error| bad(format!("invalid config update envelope: {error}")))?;
+        audit::note_update(&head.extensions, &name, bytes.clone()).await;
         let outcome = match ChannelId::new(&name) {
             Ok(id) => self.registrar.update(id, bytes).await,
             // No channel can have this name.

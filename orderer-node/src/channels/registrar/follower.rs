@@ -47,15 +47,19 @@ pub(super) struct Progress {
     pub(super) config: watch::Sender<Arc<ChannelConfig>>,
     /// Have so many sources answered FORBIDDEN since the last block that one of them is correct?
     pub(super) is_forbidden: AtomicBool,
+    /// Has every source been asked for the next block in vain, and one has answered NOT_FOUND?
+    pub(super) is_starved: AtomicBool,
 }
 
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
-        Self { config: watch::Sender::new(Arc::new(join.config.clone())), is_forbidden: AtomicBool::new(false) }
+        let config = watch::Sender::new(Arc::new(join.config.clone()));
+        Self { config, is_forbidden: AtomicBool::new(false), is_starved: AtomicBool::new(false) }
     }
 
     fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
         self.is_forbidden.store(false, Ordering::Relaxed);
+        self.is_starved.store(false, Ordering::Relaxed);
         // Before the join block has matched, a configuration may be a source's forgery.
         if position.next() <= join.number {
             return;
@@ -146,7 +150,15 @@ impl Follower {
         // The sources that sent a block that does not fit, and the source of the newest stored block.
         let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
         let (mut contradicting, mut forbidding) = (BTreeSet::new(), Forbidding::default());
+        // The turns since the last block, and whether a source has lacked the next one.
+        let (mut fruitless, mut is_lacked) = (0, false);
         for turn in self.attempt.. {
+            if position.next() < self.ledger.first() {
+                position = VerifiedChain::below(&self.ledger, self.ledger.first())?;
+                self.progress.on_advanced(&position, &self.join);
+                (fruitless, is_lacked, pause) = (0, false, PAUSE_MIN);
+                unfitting.clear();
+            }
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
             }
@@ -157,6 +169,7 @@ impl Follower {
             let before = position.next();
             let pulled = self.pull(endpoint, &mut position).await;
             if position.next() > before {
+                (fruitless, is_lacked) = (0, false);
                 contradicting.clear();
                 forbidding = Forbidding::default();
                 newest_from = Some(endpoint.name().to_owned());
@@ -168,6 +181,10 @@ impl Follower {
                 Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
                 Err(PullEnd::Ledger(error)) => return Err(error.into()),
                 Err(end) => {
+                    fruitless += 1;
+                    is_lacked |=
+                        matches!(&end, PullEnd::Client(ClientError::Status { status, .. }) if status == "NOT_FOUND");
+                    self.progress.is_starved.store(is_lacked && fruitless >= sources.len(), Ordering::Relaxed);
                     forbidding.note(endpoint.name(), &end);
                     let is_forbidden = forbidding.is_conclusive(self.faults(), sources.iter().map(Source::name));
                     self.progress.is_forbidden.store(is_forbidden, Ordering::Relaxed);

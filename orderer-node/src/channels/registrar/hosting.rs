@@ -35,6 +35,7 @@ use super::join_block::Membership;
 use super::stored_settings;
 use crate::channels::catch_up::BlockSource;
 use crate::execution::embedded::{self, EmbeddedFrontend};
+use crate::execution::evidence;
 use crate::execution::group::{self, GroupHandle, GroupSetup};
 use crate::execution::hosted::Control;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
@@ -52,7 +53,7 @@ pub struct HostingSetup {
     pub mesh_identity: TlsIdentity,
     /// Overrides of the addresses that the channels' configurations give for nodes.
     pub addresses: BTreeMap<String, String>,
-    /// Journals and checkpoints are stored in folders below this one.
+    /// Journals and checkpoints are stored in folders below this one. The folder `evidence` is beside it.
     pub dir: PathBuf,
     /// If set, journals are stored below this folder instead.
     pub journal_dir: Option<PathBuf>,
@@ -364,6 +365,9 @@ impl Hosting {
         });
         let group = group.await?;
         traces.new_folders.clear();
+        let folder = setup.dir.with_file_name(evidence::FOLDER);
+        let found = group.replica.misbehaviour.double_votes().watch();
+        tokio::spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
         // A frontend of the new group resubmits what a channel's old group still orders.

@@ -1,5 +1,13 @@
 //! Manages the ledger folders of this node's channels.
 
+mod archive;
+mod kept_blocks;
+mod late_start;
+mod pruning;
+mod statement;
+mod upkeep;
+mod witnesses;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,13 +18,47 @@ use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
+pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::store::StoredJoins;
-use super::{Inner, Prepared};
+use super::{Entry, Inner, Prepared};
+
+impl Entry {
+    /// The ledger of a channel that is ordered or followed.
+    fn ledger(&self) -> Option<&Arc<Ledger>> {
+        match self {
+            Self::Consenter { channel, .. } => Some(&channel.ledger),
+            Self::Follower { following, .. } => Some(&following.ledger),
+            Self::Changing { .. } | Self::Failed { .. } | Self::Removing => None,
+        }
+    }
+}
 
 impl Inner {
     pub(super) fn ledger_dir(&self, id: &ChannelId) -> PathBuf {
         self.data_dir.join("ledger").join(id.as_str())
+    }
+
+    /// The ledgers of the channels that are ordered or followed.
+    fn ledgers(&self) -> Vec<(ChannelId, Arc<Ledger>)> {
+        self.entries().iter().filter_map(|(id, entry)| Some((id.clone(), Arc::clone(entry.ledger()?)))).collect()
+    }
+
+    /// Changes the files of a channel's ledger on a blocking thread. The channel cannot be removed meanwhile, which
+    /// would give its folder to another ledger.
+    async fn change_ledger(
+        self: &Arc<Self>,
+        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
+    ) -> anyhow::Result<()> {
+        let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let changing = tokio::task::spawn_blocking(move || {
+            let _change = inner.change.blocking_lock();
+            let is_same = inner.entries().get(&id).and_then(Entry::ledger).is_some_and(|now| Arc::ptr_eq(now, &ledger));
+            anyhow::ensure!(is_same, "channel {id} has been removed or has failed meanwhile");
+            change(&ledger)
+        });
+        changing.await?
     }
 
     /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the

@@ -178,7 +178,7 @@ async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &Block
 }
 
 /// The block of a range of one.
-async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
+pub(super) async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
     let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??.context("no block")?;
     anyhow::ensure!(timeout(ANSWER_TIMEOUT, blocks.next()).await??.is_none(), "more than was asked for");
     Ok(block)

@@ -21,7 +21,13 @@ pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> 
         return Ok(None);
     }
     if span.moves > 0 {
-        return take_up_at(id, ledger, span.founded_at).map(Some);
+        let command = take_up_at(id, ledger, span.founded_at);
+        // Its sources keep the envelopes that the command names until the group has made later blocks.
+        if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
+            tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
+            return Ok(None);
+        }
+        return command.map(Some);
     }
     let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
     Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
@@ -45,6 +51,10 @@ pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::R
     Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("block {0} is pruned")]
+struct Pruned(u64);
+
 /// Refuses a config block that is too large for a group to open a channel with.
 fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
     let bytes = config_block.len();
@@ -60,6 +70,7 @@ fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
 fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
     let mut newest_first = Vec::new();
     for number in (1..=tip).rev() {
+        anyhow::ensure!(!ledger.is_pruned(number), Pruned(number));
         let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
         let block = Block::decode(stored.encoded())?;
         newest_first

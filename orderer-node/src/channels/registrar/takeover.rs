@@ -19,6 +19,7 @@ use block_store::ledger::{Ledger, Tip};
 use bytes::Bytes;
 use fabric_channel::{consenter_set, join_block};
 use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
 use tokio::time::timeout;
@@ -73,8 +74,7 @@ impl Inner {
                 genesis = Some(Bytes::from(block.encode_to_vec()));
             }
             if number < chain.next() {
-                let stored = ledger.read(number)?.map(|stored| stored.header.clone());
-                anyhow::ensure!(stored == block.header, "the ledger holds another block {number}");
+                check_copied(&ledger, number, &block)?;
                 continue;
             }
             let block = chain.verify(id, &block).map_err(anyhow::Error::msg);
@@ -228,6 +228,13 @@ pub(super) fn is_taken_over(mark: Option<Mark>, ledger: &Ledger, founded_at: u64
     }
 }
 
+/// A block that was copied before must be the same, unless it has been pruned since.
+fn check_copied(ledger: &Ledger, number: u64, block: &Block) -> anyhow::Result<()> {
+    let stored = ledger.read(number)?.map(|stored| stored.header.clone());
+    anyhow::ensure!(stored == block.header || ledger.is_pruned(number), "the ledger holds another block {number}");
+    Ok(())
+}
+
 /// How often the other members are asked.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -236,3 +243,21 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a silent member is waited for once a quorum has answered. Extended if there was much to copy.
 const SILENT_WAITED_FOR: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn a_chain_can_be_taken_over_again_after_it_was_pruned() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 5, 5);
+        let block = Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap();
+        ledger.prune(4, b"").unwrap();
+        check_copied(&ledger, 1, &block).unwrap();
+        assert!(check_copied(&ledger, 3, &block).is_err());
+    }
+}

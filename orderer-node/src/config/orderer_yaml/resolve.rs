@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
+use frontend_shim::audit::AuditSettings;
 use frontend_shim::process::config::sections::connections_max;
 use input_files::value;
 use mod_smart::Limits;
@@ -45,6 +46,8 @@ pub(super) fn resolve(
     let sockets =
         Sockets { broadcast: settings.file("BFT.Sockets.Broadcast")?, status: settings.file("BFT.Sockets.Status")? };
     settings.consistent(check_sockets(&sockets, embedded_frontend))?;
+    // A wrong value is refused even where the audit log is not asked for.
+    audit(settings)?;
     Ok(Resolved {
         listen_address,
         tls: general_tls,
@@ -152,10 +155,13 @@ fn limits(settings: &Settings) -> Resolving<Limits> {
 
 fn group_life(settings: &Settings) -> Resolving<GroupLife> {
     let (level, rest_time) = ("BFT.Ordering.Level", "BFT.Ordering.RestTime");
+    let bound = "BFT.Ordering.LedgerMiBMax";
     let written = settings.duration(rest_time, GroupLife::default().rest_time)?;
     Ok(GroupLife {
         level: GroupLife::level(settings.number(level)?).map_err(|why| settings.wrong(level, why))?,
         rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
+        ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
+            .map_err(|why| settings.wrong(bound, why))?,
     })
 }
 
@@ -178,6 +184,13 @@ fn group_settings(settings: &Settings) -> Resolving<GroupSettings> {
         };
         settings.wrong(key, flaw.to_string())
     })
+}
+
+pub(super) fn audit(settings: &Settings) -> Resolving<Option<AuditSettings>> {
+    let key = "BFT.Audit.MaxSize";
+    let written = settings.bytes(key, AuditSettings::BYTES_MAX as usize, u32::MAX)?;
+    let bytes_max = AuditSettings::check_size(written as u32).map_err(|why| settings.wrong(key, why))?;
+    Ok(settings.file("BFT.Audit.Dir")?.map(|dir| AuditSettings { dir, bytes_max }))
 }
 
 fn http_listener(settings: &Settings, section: &str) -> Resolving<Option<HttpListener>> {

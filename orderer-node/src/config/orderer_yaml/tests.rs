@@ -140,6 +140,7 @@ BFT:
   StageTimes: false
   StageTimesExact: true
   Channels: [c1.block]
+  Audit: {Dir: audit, MaxSize: 20 MB}
   Ordering:
     {RequestTimeout: 1s, RequestTimeoutMax: 1m, CheckpointInterval: 7, BatchRequestsMax: 9, FaultModel: byzantine, Delta: 1,
      Heavy: [2, 1], Leaders: '[3, 1]', Window: 4, Tentative: true}
@@ -148,6 +149,9 @@ BFT:
     let config = config(text);
     assert_eq!(config.listen_address.to_string(), "orderer.example.com:7051");
     assert!(!config.stage_times && config.stage_times_exact);
+    let (settings, _) = super::collect(text, Path::new("/etc/fabric/orderer.yaml"), &environment(&[])).unwrap();
+    let audit = super::resolve::audit(&settings).unwrap().unwrap();
+    assert_eq!((audit.dir.as_path(), audit.bytes_max), (Path::new("/etc/fabric/audit"), 20 << 20));
     let tls = config.tls.unwrap();
     assert_eq!((tls.server, tls.client_auth_required), (pair("/a.crt", "/etc/fabric/a.key"), true));
     assert_eq!(tls.client_root_cas, [Path::new("/etc/fabric/ca.crt"), Path::new("/b.crt")]);

@@ -20,6 +20,7 @@ pub(super) struct WrittenOrdering {
     batch_requests_max: Option<usize>,
     level: Option<u16>,
     rest_time_ms: Option<u64>,
+    ledger_mib_max: Option<u32>,
     fault_model: Option<FaultModel>,
     delta: Option<usize>,
     heavy: Option<Vec<u32>>,
@@ -52,6 +53,8 @@ impl WrittenOrdering {
         Ok(GroupLife {
             level: GroupLife::level(self.level).map_err(|why| place.wrong("ordering.level", why))?,
             rest_time: GroupLife::rest_time(rest_time).map_err(|why| place.wrong("ordering.rest_time_ms", why))?,
+            ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max)
+                .map_err(|why| place.wrong("ordering.ledger_mib_max", why))?,
         })
     }
 

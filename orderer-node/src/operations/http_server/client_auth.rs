@@ -1,6 +1,7 @@
 //! What a handler knows about the client of a request.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -17,6 +18,10 @@ pub struct Visitor {
     /// Has it presented a certificate? If so, the handshake has verified it.
     pub has_certificate: bool,
 }
+
+/// The client's verified certificate in DER; an extension of every request that came with one.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientCertificate(pub(crate) Arc<[u8]>);
 
 /// A layer for paths that want a client certificate where there is TLS: 401 without one. On a server without TLS every
 /// client is served (docs/fabric-contract.md#operations-endpoint).

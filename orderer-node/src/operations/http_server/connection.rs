@@ -1,5 +1,6 @@
 //! One connection: its handshake, its requests one after the other, its end.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,19 +13,34 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use replica_host::tls;
+use replica_host::tls::{self, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{HttpLimits, Visitor};
+use super::{ClientCertificate, HttpLimits, Visitor};
+
+/// How a server with TLS begins a connection.
+#[derive(Clone)]
+pub(super) struct Handshake {
+    pub(super) config: Arc<rustls::ServerConfig>,
+    pub(super) on_refused: Option<Arc<OnRefused>>,
+}
+
+pub(super) type OnRefused = dyn Fn(SocketAddr, &TlsError) + Send + Sync;
+
+impl fmt::Debug for Handshake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handshake").field("config", &self.config).finish_non_exhaustive()
+    }
+}
 
 /// Serves one connection to its end.
 pub(super) async fn serve(
     stream: TcpStream,
     peer: SocketAddr,
-    tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<Handshake>,
     router: Router,
     limits: HttpLimits,
     stop: CancellationToken,
@@ -34,20 +50,33 @@ pub(super) async fn serve(
     }
     let Some(tls) = tls else {
         let visitor = Visitor { peer, is_tls: false, has_certificate: false };
-        return answer(stream, visitor, router, limits, stop).await;
+        return answer(stream, (visitor, None), router, limits, stop).await;
     };
-    match stop.run_until_cancelled(tls::accept(stream, tls)).await {
+    match stop.run_until_cancelled(tls::accept(stream, tls.config)).await {
         Some(Ok(stream)) => {
-            let has_certificate = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-            answer(stream, Visitor { peer, is_tls: true, has_certificate }, router, limits, stop).await;
+            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let certificate = shown.map(|certificate| ClientCertificate(Arc::from(&certificate[..])));
+            let visitor = Visitor { peer, is_tls: true, has_certificate: certificate.is_some() };
+            answer(stream, (visitor, certificate), router, limits, stop).await;
         }
-        Some(Err(error)) => tracing::debug!(%peer, %error, "no HTTP connection"),
+        Some(Err(error)) => {
+            tracing::debug!(%peer, %error, "no HTTP connection");
+            // A probe that only connects is not refused.
+            if let (Some(report), TlsError::Protocol(_)) = (&tls.on_refused, &error) {
+                report(peer, &error);
+            }
+        }
         None => {}
     }
 }
 
-async fn answer<IO>(io: IO, visitor: Visitor, router: Router, limits: HttpLimits, stop: CancellationToken)
-where
+async fn answer<IO>(
+    io: IO,
+    (visitor, certificate): (Visitor, Option<ClientCertificate>),
+    router: Router,
+    limits: HttpLimits,
+    stop: CancellationToken,
+) where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
     let deadline = Arc::new(Deadline::after(limits.write_time_max));
@@ -56,6 +85,9 @@ where
     let service = service_fn(move |mut request: Request<Incoming>| {
         begun.set(limits.write_time_max);
         request.extensions_mut().insert(visitor);
+        if let Some(certificate) = &certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
         inner.call(request)
     });
     let mut connection = pin!(

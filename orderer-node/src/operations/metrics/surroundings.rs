@@ -66,6 +66,22 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Log entries written.",
         levels().map(|(level, _, written)| Sample::new(written).label("level", level)),
     );
+    let audit = snapshot.node.client_side.audit();
+    families.counter(
+        "ordering_audit_entries_written",
+        "Entries written to the audit log.",
+        audit.iter().map(|it| Sample::new(it.written).label("log", &it.log)),
+    );
+    families.counter(
+        "ordering_audit_entries_lost",
+        "Entries that the audit log had no room for.",
+        audit.iter().map(|it| Sample::new(it.lost).label("log", &it.log)),
+    );
+    families.gauge(
+        "ordering_audit_failing",
+        "1 while the audit log cannot be written.",
+        audit.iter().map(|it| Sample::holds(it.failure.is_some()).label("log", &it.log)),
+    );
     let mut disk = |names: [&str; 2], what: &str, room: Option<DiskSpace>| {
         let (free, total) =
             (format!("Bytes free on the disk of the {what}."), format!("Size of the disk of the {what} in bytes."));

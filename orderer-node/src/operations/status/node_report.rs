@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use fabric_proto::ChannelId;
 use frontend_shim::channels::traffic::TrafficSnapshot;
 use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::process::status::StatusReport;
@@ -55,6 +57,21 @@ impl LeftOverReport {
         let group = hosted.id().to_string();
         let waiting = hosted.spool.waiting().into_iter();
         waiting.map(move |(channel, commands)| Self { group: group.clone(), channel: channel.to_string(), commands })
+    }
+}
+
+/// A channel whose ledger is pruned.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PrunedReport {
+    pub(super) channel: String,
+    pub(super) first_block: u64,
+    statement: serde_json::Value,
+}
+
+impl PrunedReport {
+    pub(super) fn of((channel, first_block, statement): (ChannelId, u64, Bytes)) -> Self {
+        let statement = serde_json::from_slice(&statement).unwrap_or_default();
+        Self { channel: channel.to_string(), first_block, statement }
     }
 }
 

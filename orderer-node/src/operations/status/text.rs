@@ -8,7 +8,7 @@ use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{LeftOverReport, LevelReport, OrderingReport};
+use super::{LeftOverReport, LevelReport, OrderingReport, PrunedReport};
 use crate::operations::{CertificateEnd, Component, DiskSpace};
 
 /// What of the section `block_catch_up` is shown.
@@ -37,6 +37,9 @@ pub fn text(report: &StatusReport) -> String {
     }
     show_surroundings(&mut out, report);
     show_channels(&mut out, report);
+    for pruned in section::<PrunedReport>(report, "pruned") {
+        line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));
+    }
     let levels = section::<LevelReport>(report, "levels");
     for ordering in section::<OrderingReport>(report, "ordering") {
         show_group(&mut out, &ordering);
@@ -76,6 +79,14 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
     for part in section::<Component>(report, "readiness") {
         for reason in &part.reasons {
             line(out, format_args!("NOT READY: {}: {reason}", part.component));
+        }
+    }
+    for audit in report.audit() {
+        if let Some(failure) = &audit.failure {
+            line(out, format_args!("AUDIT LOG of {} cannot be written: {failure}", audit.log));
+        }
+        if audit.lost > 0 {
+            line(out, format_args!("AUDIT LOG of {} has lost {} entries", audit.log, audit.lost));
         }
     }
     let mut ends = section::<CertificateEnd>(report, "certificates");

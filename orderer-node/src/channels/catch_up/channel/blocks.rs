@@ -185,7 +185,7 @@ impl ChannelCatchUp {
         let counts = &self.shared.counts;
         counts.blocks.fetch_add(1, Ordering::Relaxed);
         counts.certified.fetch_add(stored.is_certified.into(), Ordering::Relaxed);
-        self.progress = Instant::now();
+        self.on_progress();
         if let Some((misbehaviour, what)) = &stored.complaint {
             self.complain(*misbehaviour, what);
         }

@@ -99,6 +99,33 @@ async fn blocks_that_become_large_are_asked_for_again_when_an_answer_is_cut_shor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pruned_sources_starve_a_ledger_only_if_no_other_has_the_blocks() {
+    let world = World::new();
+    let (whole, pruned) = (world.ledger(), world.ledger());
+    for ledger in [&whole, &pruned] {
+        world.grow(ledger, 30, 30);
+    }
+    pruned.prune(20, b"").unwrap();
+    let source = |replica, ledger| world.source(replica, ledger, Manners::Honest);
+    let node = world.node(world.ledger(), vec![source(1, &pruned), source(2, &whole)]);
+    assert!(node.start(whole.tip().unwrap()));
+    node.has_all(30).await;
+    world.check(&node.ledger, &whole, 30);
+
+    let node = world.node(world.ledger(), vec![source(3, &pruned)]);
+    assert!(node.start(whole.tip().unwrap()));
+    let starved = async {
+        while !node.catch_up.is_starved(&channel()) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), starved).await.expect("the only source lacks block 18");
+    node.ledger.begin_after(&[0, 19].map(|number| encoded(&pruned, number)), b"").unwrap();
+    node.has_all(30).await;
+    assert_eq!((node.ledger.certified_height(), node.ledger.tip()), (30, whole.tip()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connections_are_closed_in_good_order() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());

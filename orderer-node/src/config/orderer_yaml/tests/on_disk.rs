@@ -51,6 +51,17 @@ fn files_are_found_in_the_working_directory_where_fabric_looks_there() {
 }
 
 #[test]
+fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
+    let (machine, dir) = (Machine::with(&["a.crt", "a.key"]), ("ORDERER_BFT_AUDIT_DIR", "/audit"));
+    let roots = ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt");
+    let error = machine.load(&[roots, dir]).unwrap_err().to_string();
+    assert!(error.ends_with("BFT.Audit.Dir is set, but this program keeps no audit log"), "{error}");
+    let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, dir]);
+    let (_, audit) = load_with_audit(&variables, machine.0.path()).unwrap();
+    assert_eq!(audit.unwrap().dir, Path::new("/audit"));
+}
+
+#[test]
 fn a_missing_file_is_named_with_its_key_and_its_line_or_variable() {
     let machine = Machine::with(&["a.crt"]);
     let error = machine.load(&[]).unwrap_err().to_string();

@@ -1,0 +1,108 @@
+//! The file that proves that a consenter has voted twice (docs/audit.md#evidence-of-misbehaviour).
+//!
+//! ```text
+//! magic | incarnation | shared settings | vote key binding | vote | vote
+//! ```
+//!
+//! Incarnation and settings are what a channel's configuration lacks to give the id of its group. Nothing in the file
+//! is trusted: the id is computed from the verifier's configuration, and all three signatures cover it.
+
+use bytes::Bytes;
+use fabric_channel::{ChannelConfig, Consenter};
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{GroupId, ReplicaId, View};
+use replica_host::double_vote::{DoubleVote, DoubleVoteReject};
+use replica_host::keys::PinnedKey;
+use replica_host::settings::GroupSettings;
+
+use crate::group::{OrderingGroup, group_id};
+
+/// The content of an evidence file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Evidence {
+    /// How often the group's channels had moved to other consenters before they came to it.
+    pub moves: u64,
+    /// The settings in force in the group.
+    pub settings: GroupSettings,
+    /// The accusation.
+    pub double_vote: DoubleVote,
+}
+
+/// Why a file convicts nobody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EvidenceError {
+    /// It does not begin as evidence does, or a later release has written it.
+    #[error("it is no evidence in the format that this release reads")]
+    Format,
+    /// It is cut short or altered.
+    #[error("the evidence is malformed: {0}")]
+    Malformed(#[from] CodecError),
+    /// The configuration names other consenters, or other keys.
+    #[error(
+        "the evidence is about group {0}, which the consenters of this configuration do not form; give a config block \
+         of the time when that group ordered the channel"
+    )]
+    Group(GroupId),
+    /// The group has no such member.
+    #[error("the evidence accuses replica {0}, which the group does not have")]
+    Replica(ReplicaId),
+    /// The votes prove nothing.
+    #[error(transparent)]
+    Votes(#[from] DoubleVoteReject),
+}
+
+impl Evidence {
+    /// How a file of every release begins.
+    pub const MAGIC: &[u8] = b"ordering evidence ";
+
+    /// The evidence of a double vote in this group.
+    #[must_use]
+    pub fn new(group: &OrderingGroup, double_vote: DoubleVote) -> Self {
+        Self { moves: group.moves(), settings: group.settings().clone(), double_vote }
+    }
+
+    /// The content of its file: about 400 bytes, and less than 4 KiB with any key and settings.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.raw(Self::MAGIC);
+        writer.raw(VERSION);
+        writer.u64(self.moves);
+        self.settings.encode(&mut writer);
+        self.double_vote.encode(&mut writer);
+        writer.finish()
+    }
+
+    /// Reads a file. It is not verified by that.
+    ///
+    /// # Errors
+    /// The bytes are no evidence.
+    pub fn decode(file: &Bytes) -> Result<Self, EvidenceError> {
+        let content = file.strip_prefix(Self::MAGIC).and_then(|rest| rest.strip_prefix(VERSION));
+        let mut reader = Reader::new(file.slice_ref(content.ok_or(EvidenceError::Format)?));
+        let (moves, settings) = (reader.u64()?, GroupSettings::decode(&mut reader)?);
+        let double_vote = DoubleVote::decode(&mut reader)?;
+        reader.finish()?;
+        Ok(Self { moves, settings, double_vote })
+    }
+
+    /// The consenter of this configuration whose key has signed both votes.
+    ///
+    /// # Errors
+    /// The evidence convicts none of them.
+    pub fn verify<'a>(&self, config: &'a ChannelConfig) -> Result<&'a Consenter, EvidenceError> {
+        let (consenters, binding) = (config.consenters(), &self.double_vote.binding);
+        let group = group_id(consenters, self.moves, &self.settings);
+        // Weights do not matter for single votes.
+        let view = View::flat(group, consenters.len()).ok().filter(|_| group == binding.group);
+        let view = view.ok_or(EvidenceError::Group(binding.group))?;
+        let accused = consenters.get(binding.replica.index()).ok_or(EvidenceError::Replica(binding.replica))?;
+        let certificate = accused.identity.as_ref().map_or(&accused.server_tls_cert, |identity| &identity.certificate);
+        let key = certificate.public_key().clone();
+        let pinned = PinnedKey::new(move |statement, signature| key.verifies_statement(statement, signature));
+        self.double_vote.verify(&view, &pinned)?;
+        Ok(accused)
+    }
+}
+
+const VERSION: &[u8] = b"1\n";

@@ -1,0 +1,174 @@
+//! Drops the old blocks of a ledger (docs/internals/pruning.md).
+//!
+//! Below its first block a ledger keeps the block before that one, every config block, and the block before each config
+//! block. Each block names the last config block, so these lead from the first block down to block 0.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+
+use bytes::Bytes;
+use fabric_proto::common::{Block, BlockMetadata};
+use fabric_proto::metadata::last_config_index;
+use prost::Message as _;
+
+use super::base::{self, Base};
+use super::{Ledger, LedgerError, StoredBlock, Tip, check_size};
+
+/// Why a ledger is not pruned.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PruneError {
+    /// The ledger cannot be read or written, or holds another chain.
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    /// The ledger begins with this block, which is not below the one asked for.
+    #[error("the ledger begins at block {0} already")]
+    Already(u64),
+    /// This block was to be the first.
+    #[error("block {0} is not certified here")]
+    Uncertified(u64),
+    /// The configurations cannot be followed from this block down to block 0.
+    #[error("block {0} does not lead to the config block before it")]
+    Configurations(u64),
+}
+
+impl Ledger {
+    /// The ledger has every block from this one up to its height. 0 unless it is pruned.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.first.load(Ordering::Acquire)
+    }
+
+    /// Has this block been dropped?
+    #[must_use]
+    pub fn is_pruned(&self, number: u64) -> bool {
+        number < self.first() && self.state().index.find(number).is_none()
+    }
+
+    /// The blocks below the first that are kept, in order.
+    #[must_use]
+    pub fn kept(&self) -> Vec<u64> {
+        self.state().index.kept().collect()
+    }
+
+    /// The statement that was given with the last pruning.
+    #[must_use]
+    pub fn statement(&self) -> Option<Bytes> {
+        self.state().statement.clone()
+    }
+
+    /// Bytes of the segment files.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.state().files.bytes()
+    }
+
+    /// The block below which the ledger must be pruned so that its segments have at most so many bytes, or only the
+    /// last one is left.
+    #[must_use]
+    pub fn first_within(&self, bytes_max: u64) -> u64 {
+        let state = self.state();
+        state.index.first_in(state.files.first_segment_within(bytes_max))
+    }
+
+    /// Drops the blocks below the certified block `first`, except those that lead to the configurations, and stores the
+    /// statement. Only whole segments free their space. Appends and reads go on meanwhile.
+    ///
+    /// After an error or a crash the ledger is either as it was or pruned.
+    pub fn prune(&self, first: u64, statement: &[u8]) -> Result<(), PruneError> {
+        if first >= self.certified_height() {
+            return Err(PruneError::Uncertified(first));
+        }
+        self.rebase(first, |number| self.read(number), statement)
+    }
+
+    /// Goes on after the last of these blocks, which a pruned ledger elsewhere has kept. The caller has verified them
+    /// with their certificates. They replace every block up to that one here.
+    pub fn begin_after(&self, blocks: &[Bytes], statement: &[u8]) -> Result<(), PruneError> {
+        let mut given = BTreeMap::new();
+        for encoded in blocks {
+            let block = StoredBlock::decode_new(encoded);
+            let block = block.map_err(|source| LedgerError::Malformed { number: self.height(), source })?;
+            check_size(block.number, encoded.len())?;
+            // Block 0 has no signatures, and its holder knows it byte for byte.
+            let own = if block.number == 0 { self.read(0)?.filter(|own| own.header == block.header) } else { None };
+            given.insert(block.number, own.unwrap_or(block));
+        }
+        let first = given.last_key_value().and_then(|(last, _)| last.checked_add(1));
+        self.rebase(first.ok_or(PruneError::Configurations(0))?, |number| Ok(given.get(&number).cloned()), statement)
+    }
+
+    fn rebase(&self, first: u64, read: impl Fn(u64) -> Found, statement: &[u8]) -> Result<(), PruneError> {
+        let mut swept = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        if first <= self.first() {
+            return Err(PruneError::Already(self.first()));
+        }
+        let height = self.height();
+        let read = |number| read(number)?.ok_or(LedgerError::NotStored { number, height });
+        let numbers = numbers_to_keep(first - 1, read)?;
+        let last = Tip { number: first - 1, header_hash: read(first - 1)?.header.hash() };
+        if first <= height && self.read(last.number)?.is_none_or(|own| own.header.hash() != last.header_hash) {
+            return Err(LedgerError::Fork { number: last.number }.into());
+        }
+        // The base must not be durable before the blocks that follow it.
+        self.sync_files()?;
+        let (first_segment, (disk, dir)) = {
+            let mut state = self.state();
+            let segment = state.index.find(first).map(|entry| entry.block.segment);
+            (segment.map_or_else(|| state.files.close_tail(), Ok)?, state.files.place())
+        };
+        let dropped = *swept..first_segment;
+        let new = Base::prepare((&*disk, &dir), &dropped, numbers.into_iter().map(read), statement);
+        let new = new.inspect_err(|_| base::abandon(&*disk))?;
+
+        let mut state = self.state();
+        let is_overtaken = height < first && first <= state.index.height();
+        if is_overtaken || state.backlog.as_ref().is_some_and(|backlog| !backlog.agrees_with(last)) {
+            return Err(LedgerError::WrongTip { number: last.number }.into());
+        }
+        base::commit(&*disk).map_err(LedgerError::from)?;
+        state.files.rebase(new.file, first_segment);
+        state.index.rebase(new.last, new.kept);
+        state.statement = Some(new.statement);
+        self.first.store(first, Ordering::Release);
+        self.cache().forget_below(first);
+        if let Some(backlog) = &mut state.backlog {
+            backlog.skip_to(first);
+        }
+        let went_on = base::mark(&*disk, &dir, &dropped).and(self.store_backlog(&mut state));
+        self.publish(&state.index);
+        drop(state);
+        went_on?;
+
+        base::sweep(&*disk, &dropped).map_err(LedgerError::from)?;
+        *swept = first_segment;
+        Ok(())
+    }
+}
+
+type Found = Result<Option<Arc<StoredBlock>>, LedgerError>;
+
+/// The blocks that lead from block `last` to every config block up to it.
+fn numbers_to_keep(
+    last: u64,
+    read: impl Fn(u64) -> Result<Arc<StoredBlock>, LedgerError>,
+) -> Result<BTreeSet<u64>, PruneError> {
+    let (mut numbers, mut next) = (BTreeSet::new(), Some(last));
+    while let Some(number) = next {
+        let block = read(number)?;
+        let config = if block.config { Some(number) } else { named_config(&block) };
+        let config = config.filter(|config| *config <= number).ok_or(PruneError::Configurations(number))?;
+        if !read(config)?.config {
+            return Err(PruneError::Configurations(number));
+        }
+        numbers.extend([number, config]);
+        next = config.checked_sub(1);
+    }
+    Ok(numbers)
+}
+
+fn named_config(block: &StoredBlock) -> Option<u64> {
+    let metadata = BlockMetadata::decode(block.metadata()).ok()?;
+    last_config_index(&Block { metadata: Some(metadata), ..Block::default() }).ok()
+}

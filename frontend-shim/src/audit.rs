@@ -1,0 +1,223 @@
+//! The audit log: who administered this process and its channels, and what the answer was (docs/audit.md).
+//!
+//! ```text
+//! Entry -> one line of JSON -> bounded queue -> a thread -> rotated files
+//! ```
+//!
+//! There are two logs, each with its own queue, thread and share of the disk. So what anybody can cause never displaces
+//! what administrators did. Recording never waits: an entry that finds its queue full is lost, and counted.
+
+mod entry;
+mod files;
+pub mod http;
+mod replays;
+#[cfg(test)]
+mod tests;
+mod text;
+mod update;
+mod writer;
+
+use std::fs::{DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+pub use self::entry::{Answer, Caller, Entry, Way};
+use self::files::Files;
+use self::replays::Replays;
+pub use self::text::Text;
+pub use self::update::{Scrutiny, Update};
+use self::writer::Writer;
+
+/// Where the audit log is kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditSettings {
+    /// The folder of its files.
+    pub dir: PathBuf,
+    /// The bound on all of them together.
+    pub bytes_max: u32,
+}
+
+impl AuditSettings {
+    /// The default bound on all files together.
+    pub const BYTES_MAX: u32 = 100 << 20;
+
+    /// Checks a bound that an operator has written.
+    ///
+    /// # Errors
+    /// It is too low. The text follows the name of the setting.
+    pub fn check_size(bytes_max: u32) -> Result<u32, &'static str> {
+        if bytes_max < BYTES_MIN { Err("must be at least 10 MiB (10485760)") } else { Ok(bytes_max) }
+    }
+}
+
+/// Which of the two logs takes an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Only an administrator can have caused it.
+    Administrator,
+    /// Anybody may have caused it, any number of times.
+    Other,
+}
+
+/// Takes entries. Clones share the log.
+#[derive(Clone, Debug)]
+pub struct AuditLog(Arc<Logs>);
+
+#[derive(Debug)]
+struct Logs {
+    administrators: Writer,
+    others: Writer,
+    replays: Replays,
+    closed: CancellationToken,
+}
+
+/// Closes the log when it is dropped, and waits a moment for the last entries to be written.
+#[derive(Debug)]
+pub struct AuditGuard {
+    log: AuditLog,
+    _lock: Option<File>,
+}
+
+/// The state of one of the two logs. The section `audit` of the status lists both.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// `administrators` or `others`.
+    pub log: String,
+    /// Entries written since the start.
+    pub written: u64,
+    /// Entries lost since the start.
+    pub lost: u64,
+    /// Why the log cannot be written now.
+    pub failure: Option<String>,
+}
+
+impl AuditReport {
+    /// The name of the section in the status.
+    pub const SECTION: &str = "audit";
+}
+
+impl AuditLog {
+    /// Opens the log and records the start of the process. A full disk is no error: entries wait until there is room.
+    ///
+    /// # Errors
+    /// The folder cannot be written, or another process uses it. The text names the folder.
+    pub fn open(settings: &AuditSettings) -> io::Result<(Self, AuditGuard)> {
+        let AuditSettings { dir, bytes_max } = settings;
+        let file_bytes_max = u64::from(bytes_max / (ADMINISTRATORS_FILES + OTHERS_FILES));
+        let administrators = Files::new(dir, "administrators", ADMINISTRATORS_FILES, file_bytes_max).synced();
+        let others = Files::new(dir, "others", OTHERS_FILES, file_bytes_max);
+        let lock = match lock(dir).and_then(|lock| administrators.check().and(others.check()).map(|()| lock)) {
+            Ok(lock) => Some(lock),
+            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => lock(dir).ok(),
+            Err(error) => {
+                return Err(io::Error::other(format!("cannot use {} for the audit log: {error}", dir.display())));
+            }
+        };
+        let log = Self(Arc::new(Logs {
+            administrators: Writer::start(administrators, ADMINISTRATORS_QUEUE_BYTES_MAX, Duration::ZERO)?,
+            others: Writer::start(others, OTHERS_QUEUE_BYTES_MAX, OTHERS_PAUSE)?,
+            replays: Replays::default(),
+            closed: CancellationToken::new(),
+        }));
+        log.record(Standing::Administrator, &Entry::new(Way::Process, "start"));
+        Ok((log.clone(), AuditGuard { log, _lock: lock }))
+    }
+
+    /// Records an entry with the present time.
+    pub fn record(&self, standing: Standing, entry: &Entry) {
+        match standing {
+            Standing::Administrator => self.0.administrators.push(entry.line()),
+            Standing::Other => self.0.others.push(entry.line()),
+        }
+    }
+
+    /// Begins the entry of a call that is not answered yet.
+    #[must_use]
+    pub fn begin(&self, standing: Standing, entry: Entry) -> Call {
+        Call { log: self.clone(), standing, entry }
+    }
+
+    /// Begins the entry of an update from Broadcast. Anybody who has seen an update can send it again, and a valid one
+    /// stays valid for as long as it is not ordered. So only its first submission is an administrator's.
+    pub(crate) fn begin_update(&self, is_valid: bool, entry: Entry) -> Call {
+        let is_first = is_valid && entry.update.as_ref().is_none_or(|update| self.0.replays.is_first(update.content));
+        self.begin(if is_first { Standing::Administrator } else { Standing::Other }, entry)
+    }
+
+    /// The state of both logs.
+    #[must_use]
+    pub fn report(&self) -> [AuditReport; 2] {
+        [self.0.administrators.report(), self.0.others.report()]
+    }
+
+    /// Cancelled when the log takes no more entries.
+    pub(crate) fn closed(&self) -> &CancellationToken {
+        &self.0.closed
+    }
+}
+
+/// The entry of a call. It is recorded when this is dropped, so a caller cannot avoid it by hanging up.
+#[derive(Debug)]
+pub struct Call {
+    log: AuditLog,
+    /// Which log takes it.
+    pub standing: Standing,
+    /// What is known so far.
+    pub entry: Entry,
+}
+
+impl Call {
+    /// Notes the answer. A change that has succeeded is an administrator's, whoever asked for it.
+    pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
+        self.entry.answer = Some(answer);
+        if has_changed {
+            self.standing = Standing::Administrator;
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.entry.answer.get_or_insert_with(|| Answer::new("NONE", "the call ended before its answer"));
+        self.log.record(self.standing, &self.entry);
+    }
+}
+
+impl Drop for AuditGuard {
+    fn drop(&mut self) {
+        self.log.record(Standing::Administrator, &Entry::new(Way::Process, "stop"));
+        let Logs { administrators, others, closed, .. } = &*self.log.0;
+        closed.cancel();
+        let deadline = Instant::now() + CLOSE_TIME_MAX;
+        administrators.close(deadline);
+        others.close(deadline);
+    }
+}
+
+/// Makes the folder and locks it: two processes would rotate each other's files away.
+fn lock(dir: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(files::FOLDER_MODE).create(dir)?;
+    let folder = File::open(dir)?;
+    match folder.try_lock() {
+        Err(TryLockError::WouldBlock) => Err(io::Error::other("another process holds this folder")),
+        // Some network file systems cannot lock a folder.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
+    }
+}
+
+/// A tenth of it is a file, which holds several of the longest entries.
+const BYTES_MIN: u32 = 10 << 20;
+const ADMINISTRATORS_FILES: u32 = 8;
+const OTHERS_FILES: u32 = 2;
+const ADMINISTRATORS_QUEUE_BYTES_MAX: usize = 4 << 20;
+const OTHERS_QUEUE_BYTES_MAX: usize = 256 << 10;
+/// With the bound on the queue, a flood causes at most 1 MiB of writes a second. The journal may be on the same disk.
+const OTHERS_PAUSE: Duration = Duration::from_millis(250);
+/// A disk that hangs must not keep the process from ending.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,160 @@
+//! The fields of an audit entry, and its line of JSON (docs/audit.md#entries).
+
+use std::fmt::{Display, Write as _};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use replica_host::log::printable::escaped;
+use serde::Serialize;
+use tokio::net::UnixStream;
+
+use super::text::{CertificateSummary, Text};
+use super::update::Update;
+
+/// One event.
+#[derive(Debug, Serialize)]
+pub struct Entry {
+    way: Way,
+    action: Text,
+    /// The channel, as the caller named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<Text>,
+    /// Method and path of an HTTP request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request: Option<Text>,
+    /// The other end of the connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caller: Option<Arc<Caller>>,
+    /// The number of a join block, or of the config block that has come into force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub block: Option<u64>,
+    /// The hash of that block's header, in hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub block_hash: Option<String>,
+    /// The config sequence that has come into force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<u64>,
+    /// What an update changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<Text>,
+    /// Who submitted and signed an update.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub update: Option<Update>,
+    /// What the caller was told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Answer>,
+    /// How many entries were lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) entries: Option<u64>,
+}
+
+/// How an event reached this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Way {
+    /// The channel participation API.
+    Osnadmin,
+    /// The Unix socket of the operator.
+    StatusSocket,
+    /// A Broadcast stream.
+    Broadcast,
+    /// A block that the group has ordered.
+    Ordering,
+    /// The process itself.
+    Process,
+}
+
+impl Entry {
+    /// An entry without details.
+    #[must_use]
+    pub fn new(way: Way, action: &str) -> Self {
+        Self {
+            way,
+            action: Text::name(action),
+            channel: None,
+            request: None,
+            caller: None,
+            block: None,
+            block_hash: None,
+            sequence: None,
+            changes: None,
+            update: None,
+            answer: None,
+            entries: None,
+        }
+    }
+
+    /// The line with the present time, and with its line feed.
+    pub(super) fn line(&self) -> String {
+        #[derive(Serialize)]
+        struct Timed<'a> {
+            time: String,
+            #[serde(flatten)]
+            entry: &'a Entry,
+        }
+        let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        let time = prost_types::Timestamp::from(UNIX_EPOCH + Duration::from_millis(millis)).to_string();
+        // Texts and numbers always serialise.
+        let json = serde_json::to_string(&Timed { time, entry: self }).unwrap_or_default();
+        // JSON allows characters that command a terminal or end a line for some readers. They occur only in strings.
+        let mut line = escaped(json.into(), |out, unfit| {
+            let _ = write!(out, "\\u{:04x}", u32::from(unfit));
+        })
+        .into_owned();
+        line.push('\n');
+        line
+    }
+}
+
+/// The answer to a call.
+#[derive(Debug, Serialize)]
+pub struct Answer {
+    status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<Text>,
+}
+
+impl Answer {
+    /// A status of HTTP or of Fabric, with a text that may be empty.
+    #[must_use]
+    pub fn new(status: impl Display, text: &str) -> Self {
+        Self { status: status.to_string(), text: (!text.is_empty()).then(|| Text::prose(text)) }
+    }
+}
+
+/// The other end of a connection.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Caller {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<CertificateSummary>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verified: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uid: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pid: Option<i32>,
+}
+
+impl Caller {
+    /// A caller of which only the address is known.
+    #[must_use]
+    pub fn at(address: impl Display) -> Self {
+        Self { address: Some(address.to_string()), ..Self::default() }
+    }
+
+    /// A caller over TLS with its certificate in DER, if it has shown one.
+    #[must_use]
+    pub fn over_tls(address: impl Display, certificate: Option<&[u8]>, is_verified: bool) -> Self {
+        let verified = certificate.map(|_| is_verified);
+        Self { certificate: certificate.map(CertificateSummary::of_der), verified, ..Self::at(address) }
+    }
+
+    /// The process that has connected to a Unix socket, as the kernel names it.
+    #[must_use]
+    pub fn of_unix(stream: &UnixStream) -> Self {
+        let credentials = stream.peer_cred().ok();
+        Self { uid: credentials.map(|it| it.uid()), pid: credentials.and_then(|it| it.pid()), ..Self::default() }
+    }
+}

@@ -1,0 +1,111 @@
+//! The rotated files of one audit log: `NAME.log`, then `NAME.log.1` and so on, from new to old.
+
+use std::collections::VecDeque;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// A bounded number of files of bounded size. None stays open, so an operator may move them away at any time.
+#[derive(Debug)]
+pub(super) struct Files {
+    dir: PathBuf,
+    name: &'static str,
+    count: u32,
+    file_bytes_max: u64,
+    is_synced: bool,
+}
+
+impl Files {
+    /// `count` is at least 2.
+    pub(super) fn new(dir: &Path, name: &'static str, count: u32, file_bytes_max: u64) -> Self {
+        Self { dir: dir.to_owned(), name, count, file_bytes_max, is_synced: false }
+    }
+
+    /// Makes lines durable as they are appended.
+    pub(super) fn synced(self) -> Self {
+        Self { is_synced: true, ..self }
+    }
+
+    pub(super) const fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// Can the newest file be opened for writing?
+    pub(super) fn check(&self) -> io::Result<()> {
+        self.open().map(drop)
+    }
+
+    /// Moves lines into the files. After an error, those that were not written are left.
+    pub(super) fn append(&self, lines: &mut VecDeque<String>) -> io::Result<()> {
+        let (mut file, mut bytes) = self.open()?;
+        while let Some(line) = lines.front() {
+            if bytes > 0 && bytes + line.len() as u64 > self.file_bytes_max {
+                self.sync(&file)?;
+                self.rotate()?;
+                (file, bytes) = self.open()?;
+            }
+            if let Err(error) = file.write_all(line.as_bytes()) {
+                // A full disk may have taken a part of the line.
+                drop(file.set_len(bytes));
+                return Err(error);
+            }
+            bytes += line.len() as u64;
+            lines.pop_front();
+        }
+        self.sync(&file)
+    }
+
+    /// The newest file with its length. A line that a crash has torn is ended, so that it spoils no other.
+    fn open(&self) -> io::Result<(File, u64)> {
+        DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&self.dir)?;
+        let (path, mut options) = (self.path(0), OpenOptions::new());
+        options.read(true).append(true).mode(FILE_MODE);
+        // Whoever may write to the folder must not direct the lines into another file of this user. `create_new` follows
+        // no link, and a file that is exchanged after the first look has another inode.
+        let mut file = match fs::symlink_metadata(&path) {
+            Ok(seen) if seen.is_file() => {
+                let file = options.open(&path)?;
+                let opened = file.metadata()?;
+                if (opened.dev(), opened.ino()) != (seen.dev(), seen.ino()) {
+                    return Err(io::Error::other(format!("{} was replaced while it was opened", path.display())));
+                }
+                file
+            }
+            Ok(_) => return Err(io::Error::other(format!("{} is not a regular file", path.display()))),
+            Err(_) => options.create_new(true).open(&path)?,
+        };
+        let (bytes, mut last) = (file.metadata()?.len(), *b"\n");
+        if let Some(at) = bytes.checked_sub(1) {
+            file.read_exact_at(&mut last, at)?;
+        }
+        if last == *b"\n" {
+            return Ok((file, bytes));
+        }
+        file.write_all(b"\n")?;
+        Ok((file, bytes + 1))
+    }
+
+    /// Renames only up to the first gap, so that repeating a rotation that failed halfway drops no further file.
+    fn rotate(&self) -> io::Result<()> {
+        let oldest = self.count - 1;
+        let gap = (1..oldest).find(|age| !self.path(*age).exists()).unwrap_or(oldest);
+        (0..gap).rev().try_for_each(|age| fs::rename(self.path(age), self.path(age + 1)))
+    }
+
+    fn sync(&self, file: &File) -> io::Result<()> {
+        if !self.is_synced {
+            return Ok(());
+        }
+        file.sync_data()?;
+        File::open(&self.dir)?.sync_all()
+    }
+
+    fn path(&self, age: u32) -> PathBuf {
+        self.dir.join(if age == 0 { format!("{}.log", self.name) } else { format!("{}.log.{age}", self.name) })
+    }
+}
+
+/// The group may read, so that a log shipper need not be the node's user.
+pub(super) const FOLDER_MODE: u32 = 0o750;
+const FILE_MODE: u32 = 0o640;

@@ -1,0 +1,79 @@
+//! Audits the requests of an HTTP server.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::connect_info::Connected;
+use axum::extract::rejection::RawPathParamsRejection;
+use axum::extract::{ConnectInfo, RawPathParams, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use axum::serve::IncomingStream;
+use tokio::net::UnixListener;
+
+use super::{Answer, AuditLog, Call, Caller, Entry, Standing, Text, Way};
+
+/// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.
+#[derive(Clone, Debug)]
+pub struct AuditedRequest(Arc<Mutex<Call>>);
+
+impl AuditedRequest {
+    /// Adds to the entry.
+    pub fn note(&self, add: impl FnOnce(&mut Entry)) {
+        add(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).entry);
+    }
+}
+
+/// Answers a request, and records the call with the answer.
+pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Response {
+    call.entry.request = Some(Text::prose(&format!("{} {}", request.method(), request.uri())));
+    let (is_read, audited) = (request.method().is_safe(), AuditedRequest(Arc::new(Mutex::new(call))));
+    request.extensions_mut().insert(audited.clone());
+    let (head, body) = next.run(request).await.into_parts();
+    let (text, body) = if is_read && head.status.is_success() {
+        (String::new(), body)
+    } else {
+        // The handlers' answers are whole and in memory, so this cannot fail.
+        let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+        (text_of(&bytes), Body::from(bytes))
+    };
+    let mut call = audited.0.lock().unwrap_or_else(PoisonError::into_inner);
+    call.answered(Answer::new(head.status.as_u16(), &text), !is_read && head.status.is_success());
+    Response::from_parts(head, body)
+}
+
+/// Audits these routes of the status socket. The first part of a path names its action, and a parameter `channel`
+/// its channel.
+pub fn commands(routes: Router, log: Option<AuditLog>) -> Router {
+    match log {
+        Some(log) => routes.route_layer(from_fn_with_state(log, on_command)),
+        None => routes,
+    }
+}
+
+async fn on_command(
+    State(log): State<AuditLog>,
+    parameters: Result<RawPathParams, RawPathParamsRejection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut entry = Entry::new(Way::StatusSocket, request.uri().path().split('/').nth(1).unwrap_or_default());
+    let channel = parameters.iter().flatten().find(|(name, _)| *name == "channel");
+    entry.channel = channel.map(|(_, channel)| Text::name(channel));
+    entry.caller = request.extensions().get::<ConnectInfo<Caller>>().map(|caller| Arc::new(caller.0.clone()));
+    // The permissions of the socket admit only operators.
+    answer(log.begin(Standing::Administrator, entry), request, next).await
+}
+
+impl Connected<IncomingStream<'_, UnixListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
+        Self::of_unix(stream.io())
+    }
+}
+
+/// The reason of a refusal in JSON, or else the whole body.
+fn text_of(body: &[u8]) -> String {
+    let json = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
+    json["error"].as_str().map_or_else(|| String::from_utf8_lossy(body).trim_end().to_owned(), str::to_owned)
+}

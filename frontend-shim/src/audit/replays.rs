@@ -1,0 +1,26 @@
+//! Remembers the newest valid updates, to tell a first submission from a replay.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
+/// The digests of what their signers have signed, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Replays(Mutex<VecDeque<[u8; 32]>>);
+
+impl Replays {
+    /// Is this digest new? It is known from now on.
+    pub(super) fn is_first(&self, digest: [u8; 32]) -> bool {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.contains(&digest) {
+            return false;
+        }
+        if known.len() == KNOWN_MAX {
+            known.pop_front();
+        }
+        known.push_back(digest);
+        true
+    }
+}
+
+/// 32 KiB. Only administrators can make that many valid updates.
+const KNOWN_MAX: usize = 1024;

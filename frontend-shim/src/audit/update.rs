@@ -1,0 +1,123 @@
+//! Who submitted and who signed a configuration update, for an audit entry.
+
+use std::collections::BTreeSet;
+
+use fabric_channel::limits::UPDATE_SIGNATURES_MAX;
+use fabric_channel::{Certificate, ChannelConfig, Identity};
+use fabric_proto::common::{ConfigSignature, SignatureHeader};
+use fabric_proto::msp::SerializedIdentity;
+use fabric_proto::{Envelope, go, wire};
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::text::{CertificateSummary, Text};
+
+/// The parties to an update.
+#[derive(Debug, Serialize)]
+pub struct Update {
+    /// Of the envelope's payload, which is the same at submission and in the config block.
+    sha256: String,
+    /// The hash of the `ConfigUpdate`. A submitter can change all the rest without new signatures of administrators.
+    #[serde(skip)]
+    pub(super) content: [u8; 32],
+    submitter: Party,
+    signers: Vec<Party>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signers_omitted: Option<usize>,
+}
+
+/// How many signatures are worth verifying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scrutiny {
+    /// All: the update is valid, or comes from an administrator.
+    Full,
+    /// The first few, and only if the submitter's counts: anybody may have sent the update.
+    Brief,
+}
+
+/// An identity with the verdict on its signature.
+#[derive(Debug, Serialize)]
+struct Party {
+    msp_id: Text,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<CertificateSummary>,
+    counted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flaw: Option<Text>,
+}
+
+impl Update {
+    /// Verifies the signatures of a CONFIG_UPDATE envelope under the configuration that it is to change. Without one,
+    /// none counts. Blocks the thread.
+    #[must_use]
+    pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: Scrutiny) -> Self {
+        let creator = envelope.signature_header().map(|header| &header.creator[..]).unwrap_or_default();
+        let config = config.ok_or("the channel is not served here");
+        let verdict = verify(config, creator, &[&envelope.payload()[..]], envelope.signature());
+        let submitter = Party::new(creator, verdict.err());
+        let (config, examined_max) = match scrutiny {
+            Scrutiny::Full => (config, UPDATE_SIGNATURES_MAX),
+            Scrutiny::Brief if submitter.counted => (config, BRIEF_SIGNERS_MAX),
+            Scrutiny::Brief => {
+                (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
+            }
+        };
+        // Field by field: decoding all of a hostile message would take many times its size.
+        let fields = |number: u64| {
+            let fields = wire::fields(envelope.data()).map_while(Result::ok);
+            fields.filter(move |field| field.number == number).filter_map(|field| field.content())
+        };
+        let update = fields(CONFIG_UPDATE_FIELD).last().unwrap_or_default();
+        let mut counted = BTreeSet::new();
+        let signer = |encoded: &[u8]| {
+            let entry = go::decode::<ConfigSignature>(encoded).unwrap_or_default();
+            let creator = go::decode::<SignatureHeader>(entry.signature_header.clone()).unwrap_or_default().creator;
+            let flaw = match verify(config, &creator, &[&entry.signature_header[..], update], &entry.signature) {
+                Ok(identity) => (!counted.insert(identity.key().clone())).then(|| "it has signed before".to_owned()),
+                Err(flaw) => Some(flaw),
+            };
+            Party::new(&creator, flaw)
+        };
+        let mut signers: Vec<Party> = fields(SIGNATURES_FIELD).take(examined_max).map(signer).collect();
+        // Worthless signatures must not push those that count out of the entry.
+        signers.sort_by_key(|signer| !signer.counted);
+        signers.truncate(SIGNERS_MAX);
+        let omitted = fields(SIGNATURES_FIELD).count() - signers.len();
+        let sha256 = hex::encode(Sha256::digest(envelope.payload()));
+        let content = Sha256::digest(update).into();
+        Self { sha256, content, submitter, signers, signers_omitted: (omitted > 0).then_some(omitted) }
+    }
+}
+
+impl Party {
+    fn new(creator: &[u8], flaw: Option<String>) -> Self {
+        let identity = go::decode::<SerializedIdentity>(creator).unwrap_or_default();
+        Self {
+            msp_id: Text::name(&identity.mspid),
+            certificate: Certificate::from_pem(&identity.id_bytes).ok().as_ref().map(CertificateSummary::of),
+            counted: flaw.is_none(),
+            flaw: flaw.as_deref().map(Text::name),
+        }
+    }
+}
+
+/// The identity, if it is valid in the channel and has signed these parts. `config` may be the reason not to look.
+fn verify(
+    config: Result<&ChannelConfig, &str>,
+    creator: &[u8],
+    parts: &[&[u8]],
+    signature: &[u8],
+) -> Result<Identity, String> {
+    let identity = config?.msps().deserialise(creator).map_err(|error| error.to_string())?;
+    identity.validity().map_err(|error| error.to_string())?;
+    identity.verify(&parts.concat(), signature).map_err(|error| error.to_string())?;
+    Ok(identity)
+}
+
+/// The fields of `ConfigUpdateEnvelope`.
+const CONFIG_UPDATE_FIELD: u64 = 1;
+const SIGNATURES_FIELD: u64 = 2;
+
+/// Signers in one entry. With every character escaped, such an entry has less than 512 KiB.
+const SIGNERS_MAX: usize = 64;
+const BRIEF_SIGNERS_MAX: usize = 16;

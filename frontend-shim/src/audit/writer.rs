@@ -1,0 +1,153 @@
+//! The queue and the thread of one audit log.
+//!
+//! Lines stay in the queue's account until they are written. So a disk that fails for a while loses nothing until the
+//! queue is full, and the line that counts the lost entries stands where they would have stood.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use super::AuditReport;
+use super::entry::{Entry, Way};
+use super::files::Files;
+
+/// Takes lines without waiting for the disk. Its thread ends when it is closed or dropped.
+#[derive(Debug)]
+pub(super) struct Writer {
+    name: &'static str,
+    bytes_max: usize,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    lines: VecDeque<String>,
+    /// Of these lines, and of those that the thread has taken and not written.
+    bytes: usize,
+    written: u64,
+    lost: u64,
+    /// Lost entries that no line counts yet.
+    untold: u64,
+    failure: Option<String>,
+    is_closed: bool,
+    has_ended: bool,
+}
+
+impl Writer {
+    /// Starts the thread, which waits for `pause` after each write.
+    pub(super) fn start(files: Files, bytes_max: usize, pause: Duration) -> io::Result<Self> {
+        let writer = Self { name: files.name(), bytes_max, shared: Arc::default() };
+        let shared = Arc::clone(&writer.shared);
+        thread::Builder::new().name("audit".into()).spawn(move || shared.run(&files, pause))?;
+        Ok(writer)
+    }
+
+    pub(super) fn push(&self, mut line: String) {
+        line.shrink_to_fit();
+        let mut queue = self.shared.lock();
+        if queue.is_closed || queue.bytes + line.len() > self.bytes_max {
+            queue.lost += 1;
+            queue.untold += 1;
+        } else {
+            queue.tell_losses();
+            queue.push(line);
+        }
+        self.shared.changed.notify_all();
+    }
+
+    pub(super) fn report(&self) -> AuditReport {
+        let queue = self.shared.lock();
+        AuditReport {
+            log: self.name.to_owned(),
+            written: queue.written,
+            lost: queue.lost,
+            failure: queue.failure.clone(),
+        }
+    }
+
+    /// Takes no more lines, and waits until the deadline at most for the last ones to be written.
+    pub(super) fn close(&self, deadline: Instant) {
+        let mut queue = self.shared.lock();
+        queue.is_closed = true;
+        self.shared.changed.notify_all();
+        let time = deadline.saturating_duration_since(Instant::now());
+        drop(self.shared.changed.wait_timeout_while(queue, time, |queue| !queue.has_ended));
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.close(Instant::now());
+    }
+}
+
+impl Shared {
+    fn run(&self, files: &Files, pause: Duration) {
+        loop {
+            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.untold == 0 && !queue.is_closed;
+            let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
+            // While the disk fails, a line for each attempt would let the queue grow.
+            if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
+                queue.tell_losses();
+            }
+            let (lines, is_last) = (mem::take(&mut queue.lines), queue.is_closed);
+            drop(queue);
+            let is_written = lines.is_empty() || self.write(files, lines);
+            let mut queue = self.lock();
+            if is_last {
+                queue.has_ended = true;
+                return self.changed.notify_all();
+            }
+            let pause = if is_written { pause } else { RETRY_AFTER };
+            drop(self.changed.wait_timeout_while(queue, pause, |queue| !queue.is_closed));
+        }
+    }
+
+    /// Puts back what it cannot write.
+    fn write(&self, files: &Files, mut lines: VecDeque<String>) -> bool {
+        let bytes_of = |lines: &VecDeque<String>| lines.iter().map(String::len).sum::<usize>();
+        let (count, bytes) = (lines.len(), bytes_of(&lines));
+        let failure = files.append(&mut lines).err().map(|error| error.to_string());
+        let mut queue = self.lock();
+        queue.written += (count - lines.len()) as u64;
+        queue.bytes -= bytes - bytes_of(&lines);
+        lines.append(&mut queue.lines);
+        queue.lines = lines;
+        let before = mem::replace(&mut queue.failure, failure.clone());
+        drop(queue);
+        match (&before, &failure) {
+            (None, Some(error)) => tracing::error!(log = files.name(), %error, "the audit log cannot be written"),
+            (Some(_), None) => tracing::info!(log = files.name(), "the audit log is written again"),
+            _ => {}
+        }
+        failure.is_none()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    fn push(&mut self, line: String) {
+        self.bytes += line.len();
+        self.lines.push_back(line);
+    }
+
+    fn tell_losses(&mut self) {
+        if self.untold > 0 {
+            let mut entry = Entry::new(Way::Process, "lost");
+            entry.entries = Some(mem::take(&mut self.untold));
+            self.push(entry.line());
+        }
+    }
+}
+
+const RETRY_AFTER: Duration = Duration::from_millis(500);

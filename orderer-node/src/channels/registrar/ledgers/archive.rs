@@ -1,0 +1,209 @@
+//! Writes blocks to a folder, one file each, in the form that `channel verify` reads.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::last_config;
+use block_store::ledger::{Ledger, StoredBlock};
+use fabric_proto::common::Block;
+use prost::Message as _;
+
+use crate::operations::DiskSpace;
+
+/// Refuses a folder that the node may delete, or whose files it would take for its own.
+pub(super) fn check_place(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    ensure!(dir.is_absolute(), "the path of the archive must be absolute");
+    let (dir, data_dir) = (resolve(dir)?, resolve(&std::path::absolute(data_dir)?)?);
+    let is_beside = !dir.starts_with(&data_dir) && !dir.starts_with(resolve(&data_dir.join("ledger"))?);
+    let own = data_dir.join("archive");
+    ensure!(
+        is_beside || dir.starts_with(&own),
+        "the archive must lie below {}, or outside the node's folders",
+        own.display()
+    );
+    Ok(())
+}
+
+/// An absolute path without links. Its end need not exist.
+fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
+    let existing = path.ancestors().find(|it| it.exists()).unwrap_or(path);
+    let rest = path.strip_prefix(existing)?;
+    ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
+    Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
+}
+
+/// Writes every block below `end` that the ledger has, and syncs them. Blocks that the folder has already stay. Returns
+/// the arguments with which `channel verify` checks the new ones. Blocks the thread.
+pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<String> {
+    let first = ledger.first();
+    write_blocks(ledger, &ledger.kept().into_iter().chain(first..end), dir)?;
+    let verify = |config: u64| format!("{} --genesis {}", dir.display(), file_of(dir, config).display());
+    let Some(trusted) = first.checked_sub(1) else { return Ok(verify(0)) };
+    let hash = ledger.read(trusted)?.context("the ledger has been pruned meanwhile")?.header.hash();
+    Ok(format!("{} --from-trusted {trusted}:{}", verify(last_config(ledger, trusted)?), hex::encode(hash)))
+}
+
+/// Writes what a ledger that waits for block `next` loses if it begins at block `first`, and returns the folders used.
+/// The blocks from `next` on get a folder of their own, because not all of them have certificates.
+pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut written = Vec::new();
+    if next > ledger.first().max(1) {
+        write(ledger, next, dir)?;
+        written.push(dir.to_owned());
+    }
+    let later = next..first.min(ledger.height());
+    if !later.is_empty() {
+        // No channel's name has an underscore.
+        let mut beside = dir.as_os_str().to_owned();
+        beside.push("_uncertified");
+        write_blocks(ledger, &later, Path::new(&beside))?;
+        written.push(beside.into());
+    }
+    Ok(written)
+}
+
+fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), dir: &Path) -> anyhow::Result<()> {
+    let existing = dir.ancestors().position(Path::exists).unwrap_or_default();
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    if let Some(space) = DiskSpace::of(dir) {
+        check_room(ledger, numbers.clone(), dir, &space)?;
+    }
+    let mut unsynced = Vec::new();
+    for number in numbers.clone() {
+        let block = read(ledger, number)?;
+        let path = file_of(dir, number);
+        write_block(&block, &path).with_context(|| format!("cannot write {}", path.display()))?;
+        unsynced.push(path);
+        if unsynced.len() == SYNCED_AT_ONCE {
+            unsynced.drain(..).try_for_each(|path| sync(&path))?;
+        }
+    }
+    unsynced.iter().map(PathBuf::as_path).chain(dir.ancestors().take(existing + 1)).try_for_each(sync)
+}
+
+/// The disk may be the node's own, and no channel is ordered once that is full.
+fn check_room(
+    ledger: &Ledger,
+    numbers: impl Iterator<Item = u64>,
+    dir: &Path,
+    space: &DiskSpace,
+) -> anyhow::Result<()> {
+    let reserve = RESERVE_BYTES_MAX.min(space.total_bytes / 10);
+    let mut needed = reserve;
+    for number in numbers.filter(|number| !file_of(dir, *number).exists()) {
+        needed += (read(ledger, number)?.encoded_len() as u64).next_multiple_of(FILE_UNIT_BYTES);
+        ensure!(
+            needed <= space.free_bytes,
+            "the disk with {} has room only for the blocks below {number}, because {} MiB must stay free",
+            dir.display(),
+            reserve >> 20
+        );
+    }
+    Ok(())
+}
+
+fn read(ledger: &Ledger, number: u64) -> anyhow::Result<Arc<StoredBlock>> {
+    ledger.read(number)?.with_context(|| format!("block {number} has been pruned meanwhile"))
+}
+
+/// Adds the statement of a pruning below block `first`.
+pub(super) fn write_statement(statement: &[u8], first: u64, dir: &Path) -> anyhow::Result<()> {
+    let path = dir.join(format!("pruned-{first}.json"));
+    fs::write(&path, statement).with_context(|| format!("cannot write {}", path.display()))?;
+    sync(&path).and_then(|()| sync(dir))
+}
+
+/// Replaces a file that a crash has left incomplete, but never another block.
+fn write_block(block: &StoredBlock, path: &Path) -> anyhow::Result<()> {
+    let encoded = block.encoded();
+    match fs::read(path) {
+        Ok(found) if found == encoded => return Ok(()),
+        Ok(found) => {
+            let header = Block::decode(&found[..]).ok().and_then(|found| found.header);
+            ensure!(header.is_none_or(|header| header == block.header), "it holds a block of another chain");
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(fs::write(path, encoded)?)
+}
+
+fn sync(path: &Path) -> anyhow::Result<()> {
+    File::open(path).and_then(|file| file.sync_all()).with_context(|| format!("cannot sync {}", path.display()))
+}
+
+fn file_of(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number}.block"))
+}
+
+/// Files that are written before the first of them is synced, so that one commit of the file system covers many.
+const SYNCED_AT_ONCE: usize = 256;
+
+/// What an archive leaves free: twice the space below which a node refuses envelopes.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+
+/// Common file systems give space in such units.
+const FILE_UNIT_BYTES: u64 = 4096;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn an_archive_lies_in_no_folder_of_the_node_however_it_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        ["data/joined", "other", "disk"].map(at).iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+        std::os::unix::fs::symlink(at("disk"), at("data/ledger")).unwrap();
+        for name in ["data/archive/one", "other/new/one", "data/../other"] {
+            check_place(&at(name), &at("data")).unwrap();
+        }
+        for name in ["data", "data/joined", "data/removed/one", "other/../data/ledger/one", "disk", "new/../data"] {
+            assert!(check_place(&at(name), &at("data")).is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_archive_that_would_fill_the_disk_is_refused() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let ledger = world.ledger();
+        world.grow(&ledger, 4, 4);
+        let check =
+            |free_bytes| check_room(&ledger, 0..4, folder.path(), &DiskSpace { free_bytes, total_bytes: 1 << 40 });
+        check(RESERVE_BYTES_MAX * 2).unwrap();
+        write(&ledger, 3, folder.path()).unwrap();
+        let error = check(RESERVE_BYTES_MAX).unwrap_err().to_string();
+        assert!(error.contains("room only for the blocks below 3"), "{error}");
+    }
+
+    #[test]
+    fn a_late_start_archives_the_blocks_behind_a_missing_certificate_too() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (ledger, dir) = (world.ledger(), folder.path().join("one"));
+        assert!(write_skipped(&ledger, 1, 7, &dir).unwrap().is_empty());
+        world.grow(&ledger, 9, 3);
+        let written = write_skipped(&ledger, 3, 7, &dir).unwrap();
+        let numbers = |dir: &PathBuf| (0..9).filter(|number| file_of(dir, *number).exists()).collect::<Vec<_>>();
+        assert_eq!(written.iter().map(numbers).collect::<Vec<_>>(), [vec![0, 1, 2], vec![3, 4, 5, 6]]);
+    }
+
+    #[test]
+    fn an_archive_is_completed_and_mended_and_never_mixed_with_another_chain() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (ledger, dir) = (world.ledger(), folder.path().join("new/archive"));
+        world.grow(&ledger, 9, 9);
+        assert!(write(&ledger, 4, &dir).unwrap().ends_with("archive/0.block"));
+        fs::write(file_of(&dir, 3), &ledger.read(3).unwrap().unwrap().encoded()[..500]).unwrap();
+        ledger.prune(4, b"").unwrap();
+        assert!(write(&ledger, 8, &dir).unwrap().contains("0.block --from-trusted 3:"));
+        let (truth, error) = (fs::read(file_of(&dir, 3)).unwrap(), write(&World::new().ledger(), 1, &dir).unwrap_err());
+        assert_eq!(truth, ledger.read(3).unwrap().unwrap().encoded());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 8);
+        assert!(format!("{error:#}").ends_with("0.block: it holds a block of another chain"), "{error:#}");
+    }
+}

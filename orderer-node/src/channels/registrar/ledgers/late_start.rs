@@ -1,0 +1,222 @@
+//! Lets a ledger go on at the start of the others' pruned ledgers, when nobody gives it the blocks before.
+//!
+//! It asks the channel's orderers over Deliver, whether this node orders or follows the channel
+//! (docs/internals/pruning.md#a-late-start).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::last_config;
+use block_store::ledger::{Ledger, Tip};
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use futures::future::join_all;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::kept_blocks::{KeptBlocks, Start};
+use super::witnesses::{Witnesses, candidates};
+use super::{archive, statement};
+use crate::channels::registrar::join_block::{JoinBlock, group_of};
+use crate::channels::registrar::move_detection::the_one;
+use crate::channels::registrar::sources::Source;
+use crate::channels::registrar::{Entry, Inner};
+use crate::client::{Content, Position, Seek};
+
+/// A ledger that waits for a block.
+pub(super) struct Want {
+    ledger: Arc<Ledger>,
+    next: u64,
+    /// The newest configuration known.
+    config: Arc<ChannelConfig>,
+}
+
+/// Looks for a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
+/// ledger loses by that are archived.
+pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
+    let (since, mut pause, next) = (Instant::now(), PAUSE_MIN, first_want.next);
+    drop(first_want);
+    loop {
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+        let Some(inner) = registrar.upgrade() else { return };
+        let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
+        if let Err(error) = inner.start_late(&id, &want, since.elapsed() >= PATIENCE, keeps_own).await {
+            tracing::warn!(channel = %id, next, error = format!("{error:#}"),
+                "other orderers say that they have pruned the next block, and \
+                 this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
+        }
+    }
+}
+
+impl Inner {
+    /// The block that a channel waits for, if no source gives it, or its certificate is not complete.
+    pub(super) fn want(&self, id: &ChannelId) -> Option<Want> {
+        let collects = self.hosting.collects();
+        let (ledger, config, group) = match self.entries().get(id)? {
+            Entry::Consenter { channel, group, .. } => {
+                (Arc::clone(&channel.ledger), channel.served.config(), Some(*group))
+            }
+            Entry::Follower { following, .. } if following.progress.is_starved.load(Ordering::Relaxed) => {
+                (Arc::clone(&following.ledger), Arc::clone(&following.progress.config.borrow()), None)
+            }
+            _ => return None,
+        };
+        let next = if collects { ledger.certified_height() } else { ledger.height() };
+        let is_wanting = match group {
+            Some(group) if ledger.missing().is_some() => self.hosting.find(group)?.group.catch_up.is_starved(id),
+            Some(_) => next < ledger.height(),
+            None => true,
+        };
+        is_wanting.then_some(Want { ledger, next, config })
+    }
+
+    /// Does nothing unless a source says that it has pruned the block. `is_overdue` ends the wait for the others.
+    async fn start_late(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        want: &Want,
+        is_overdue: bool,
+        keeps_own: bool,
+    ) -> anyhow::Result<()> {
+        let sources = self.other_orderers(&want.config);
+        let witnesses = Witnesses::of(&want.config)?;
+        let firsts = join_all(sources.iter().map(first_of)).await;
+        let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
+        let mut failures = Vec::new();
+        for (first, name) in candidates(&claims, want.next, &witnesses, is_overdue)? {
+            let _turn = ONE_AT_A_TIME.acquire().await?;
+            let known = self.known_config(id, want).await?;
+            let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
+            let fetched = timeout(FETCH_TIMEOUT, fetch(source, id, first, known)).await;
+            let start = match fetched.context("it takes too long").and_then(|fetched| fetched) {
+                Ok(start) => start,
+                Err(error) => {
+                    failures.push(format!("{name}: {error:#}"));
+                    continue;
+                }
+            };
+            let answers = join_all(sources.iter().map(|source| timeout(FETCH_TIMEOUT, confirm(source, &start)))).await;
+            let confirming = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
+            if witnesses.include_correct(confirming.map(|(source, _)| source.name())) {
+                return self.begin_at(id, want, start, keeps_own).await;
+            }
+            failures.push(format!("{name}: too few other orderers confirm its blocks"));
+        }
+        ensure!(failures.is_empty(), "{}", failures.join("; "));
+        Ok(())
+    }
+
+    /// Each address once, without that of this node as a consenter.
+    fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
+        let own = group_of(config).ok().and_then(|group| {
+            let consenter = group.consenter(self.keys.membership(&group)?.me)?;
+            Some(format!("{}:{}", consenter.host, consenter.port))
+        });
+        let sources = self.puller.sources(config).into_iter().filter(|source| Some(source.name()) != own.as_deref());
+        let by_name: BTreeMap<_, _> = sources.rev().map(|source| (source.name().to_owned(), source)).collect();
+        by_name.into_values().collect()
+    }
+
+    /// The join block, or the newest config block here once the ledger holds the join block.
+    async fn known_config(self: &Arc<Self>, id: &ChannelId, want: &Want) -> anyhow::Result<Tip> {
+        let (inner, id, ledger, next) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger), want.next);
+        let reading = tokio::task::spawn_blocking(move || {
+            let join = JoinBlock::decode(inner.store.read(&id)?).map_err(anyhow::Error::msg)?;
+            if next <= join.number {
+                return Ok(Tip { number: join.number, header_hash: join.header_hash });
+            }
+            let number = last_config(&ledger, next - 1)?;
+            let block = ledger.read(number)?.with_context(|| format!("block {number} is not in the ledger"))?;
+            Ok(Tip { number, header_hash: block.header.hash() })
+        });
+        reading.await?
+    }
+
+    async fn begin_at(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        want: &Want,
+        start: Start,
+        keeps_own: bool,
+    ) -> anyhow::Result<()> {
+        let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger));
+        let (next, last) = (want.next, start.last);
+        let preparing = tokio::task::spawn_blocking(move || {
+            let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
+            // This may be the last node that has them, and its operator has not asked to drop them.
+            if keeps_own && next > join.number {
+                let dir = std::path::absolute(inner.data_dir.join(SKIPPED).join(channel.as_str()))?;
+                let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);
+                for dir in written.context("cannot archive the blocks that are here")? {
+                    tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
+                }
+            }
+            statement::sign(&inner.keys.identity, &channel, last)
+        });
+        let statement = preparing.await??;
+        // A source may have come back meanwhile.
+        if self.want(id).is_none_or(|now| now.next != next) {
+            return Ok(());
+        }
+        self.change_ledger((id, &want.ledger), move |ledger| Ok(ledger.begin_after(&start.blocks, &statement)?))
+            .await?;
+        tracing::warn!(channel = %id, next, first = last.number + 1,
+            "the other orderers have pruned the next block: this node goes on at their first one");
+        Ok(())
+    }
+}
+
+/// The block from which a source has an unbroken chain.
+async fn first_of(source: &Source) -> anyhow::Result<u64> {
+    let seek = Seek { from: Position::Oldest, to: Position::Newest, content: Content::HeadersWithSignatures };
+    let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
+    let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
+    Ok(block.and_then(|block| block.header).context("no block")?.number)
+}
+
+async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyhow::Result<Start> {
+    let mut kept = KeptBlocks::below(first);
+    let mut blocks = source.open(Seek::range(first - 1, first - 1), ANSWER_TIMEOUT).await?;
+    loop {
+        kept.push(the_one(&mut blocks).await?)?;
+        let Some(number) = kept.wanted() else { break };
+        blocks.seek(Seek::range(number, number)).await?;
+    }
+    let id = id.clone();
+    tokio::task::spawn_blocking(move || kept.verify(&id, known)).await?
+}
+
+/// Succeeds if this source has the blocks that need confirmation.
+async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
+    let seek = |number| Seek::range(number, number).with_content(Content::HeadersWithSignatures);
+    // The first of them is block 0.
+    let mut blocks = source.open(seek(0), ANSWER_TIMEOUT).await?;
+    for tip in &start.to_confirm {
+        if tip.number > 0 {
+            blocks.seek(seek(tip.number)).await?;
+        }
+        ensure!(start.agrees_with(tip, &the_one(&mut blocks).await?), "it has another block {}", tip.number);
+    }
+    Ok(())
+}
+
+/// Bounds the memory for unverified blocks, however many channels wait.
+static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+/// The pauses between attempts.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// How long a source that may have the block, or has the lowest start, is waited for.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a source may take for one answer, and for all kept blocks.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The folder for the blocks that a ledger held before its late start.
+const SKIPPED: &str = "skipped";

@@ -1,0 +1,186 @@
+//! Prunes the ledger of a channel, as far as that harms nothing (docs/internals/pruning.md#what-must-stay).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use block_store::body::read_body;
+use block_store::consenter_history::consenter_spans;
+use block_store::ledger::{Ledger, Tip};
+use block_store::limits::LEDGER_SEGMENT_BYTES;
+use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use fabric_proto::ChannelId;
+
+use super::{archive, statement};
+use crate::channels::registrar::takeover::is_asking;
+use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
+
+/// The highest block that a ledger may begin with.
+struct Limit {
+    first: u64,
+    /// Why no higher one.
+    why: String,
+}
+
+impl Registrar {
+    /// Drops the blocks of a channel below `first`, after writing them to the archive if one is named. Returns what was
+    /// done, for the operator.
+    pub(crate) async fn prune(&self, id: ChannelId, first: u64, archive: Option<PathBuf>) -> anyhow::Result<String> {
+        let ledger = self.0.entries().get(&id).and_then(Entry::ledger).cloned();
+        let ledger = ledger.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;
+        ensure!(first > ledger.first(), "the ledger of channel {id} begins at block {} already", ledger.first());
+        let limit = self.0.limit(&id, &ledger).await?;
+        ensure!(
+            first <= limit.first,
+            "channel {id} cannot be pruned below block {first}: {}. The highest possible number is {}",
+            limit.why,
+            limit.first
+        );
+        let (bytes, mut report) = (ledger.bytes(), String::new());
+        let verify = self.0.prune(&id, &ledger, first, archive).await?;
+        if let Some(arguments) = verify {
+            report = format!("the archive is written; check it with: channel verify {arguments}\n");
+        }
+        let freed = bytes.saturating_sub(ledger.bytes()) >> 20;
+        Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed"))
+    }
+
+    /// The pruned channels, each with its first block and its statement.
+    pub(crate) fn pruned(&self) -> Vec<(ChannelId, u64, bytes::Bytes)> {
+        let pruned = |(id, ledger): (ChannelId, Arc<Ledger>)| Some((id, ledger.first(), ledger.statement()?));
+        self.0.ledgers().into_iter().filter_map(pruned).collect()
+    }
+}
+
+impl Inner {
+    /// Drops the oldest segments of a ledger, so that it has some room below the bound.
+    ///
+    /// # Errors
+    /// It is still above the bound.
+    pub(super) async fn prune_to(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        bytes_max: u64,
+    ) -> anyhow::Result<()> {
+        let limit = self.limit(id, ledger).await?;
+        // Only a whole segment frees space.
+        let sizes = (bytes_max / 8 * 7..ledger.bytes()).step_by(LEDGER_SEGMENT_BYTES as usize / 2);
+        let first = sizes.map(|bytes| ledger.first_within(bytes)).find(|first| *first <= limit.first);
+        if let Some(first) = first.filter(|first| *first > ledger.first()) {
+            self.prune(id, ledger, first, None).await?;
+        }
+        ensure!(ledger.bytes() <= bytes_max, "{}", limit.why);
+        Ok(())
+    }
+
+    /// Returns the arguments for `channel verify`, if an archive was written.
+    async fn prune(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        first: u64,
+        archive: Option<PathBuf>,
+    ) -> anyhow::Result<Option<String>> {
+        let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let preparing = tokio::task::spawn_blocking(move || {
+            let last = read.read(first - 1)?.context("the ledger has been pruned meanwhile")?;
+            let last = Tip { number: last.number, header_hash: last.header.hash() };
+            let statement = statement::sign(&inner.keys.identity, &channel, last)?;
+            let Some(dir) = archive else { return anyhow::Ok((statement, None)) };
+            archive::check_place(&dir, &inner.data_dir).context("nothing is pruned")?;
+            let verify = archive::write(&read, first, &dir).context("nothing is pruned")?;
+            archive::write_statement(&statement, first, &dir).context("nothing is pruned")?;
+            Ok((statement, Some(verify)))
+        });
+        let (statement, verify) = preparing.await??;
+        self.change_ledger((id, ledger), move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
+        tracing::info!(channel = %id, first, archived = verify.is_some(), "pruned the ledger");
+        Ok(verify)
+    }
+
+    async fn limit(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) -> anyhow::Result<Limit> {
+        let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        tokio::task::spawn_blocking(move || inner.find_limit(&id, &ledger)).await?
+    }
+
+    /// Reads files.
+    fn find_limit(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Limit> {
+        let nothing = |why: &str| Ok(Limit { first: ledger.first(), why: why.to_owned() });
+        let is_onboarding = matches!(self.entries().get(id),
+            Some(Entry::Follower { following, .. }) if ledger.height() <= following.join_number);
+        if is_onboarding {
+            return nothing("the node has not reached its join block yet");
+        }
+        if is_asking(self.store.marked(id)?) {
+            return nothing("the node is still taking the channel over from Fabric's orderers");
+        }
+        // A restarted group passes on its left-over envelopes again, except those that it finds near its last block.
+        let may_repeat = |hosted: Arc<HostedGroup>| hosted.is_resting() || hosted.spool.waiting().contains_key(id);
+        for pair in consenter_spans(ledger)?.windows(2) {
+            let (group, last) = (pair[0].group(self.hosting.settings())?.id(), pair[1].founded_at.number);
+            if last >= ledger.first()
+                && self.hosting.has_worked(group)
+                && self.hosting.find(group).is_none_or(may_repeat)
+            {
+                let why = format!(
+                    "its former group {group} needs the blocks around block {last} until the group's folder is deleted \
+                     (docs/consenters.md#former-groups)"
+                );
+                return Ok(Limit { first: start_of_window(ledger, last.min(ledger.certified_height() - 1))?, why });
+            }
+        }
+        let first = start_of_window(ledger, ledger.certified_height().saturating_sub(1))?;
+        let mut why = format!(
+            "the last {ORDERED_DIGESTS_MAX} envelopes of certified blocks must stay, because a change of consenters \
+             needs them"
+        );
+        if !self.hosting.collects() {
+            why += ", and a node without the embedded frontend collects no certificates";
+        }
+        Ok(Limit { first, why })
+    }
+}
+
+/// The first of the blocks up to `last` that hold the envelopes which `TakeUpChannel` would name there, as far as the
+/// ledger has them.
+fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
+    let mut envelopes = 0;
+    for number in (ledger.first()..=last).rev() {
+        let Some(block) = ledger.read(number)? else { break };
+        envelopes += read_body(&block.data()).map_err(anyhow::Error::msg)?.data.len();
+        if envelopes >= ORDERED_DIGESTS_MAX {
+            return Ok(number);
+        }
+    }
+    Ok(ledger.first())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use block_store::consenter_history::ConsenterSpan;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel, entry};
+    use crate::channels::registrar::opening::opening;
+
+    #[test]
+    fn a_ledger_that_is_pruned_to_the_limit_votes_for_the_same_opening_and_one_pruned_beyond_for_none() {
+        let world = World::new();
+        let ledger = world.ledger();
+        let half = ORDERED_DIGESTS_MAX as u64 / 2;
+        for (number, count) in (1..).zip([5, 5, half, half - 1, 1]) {
+            world.append(&ledger, 0, (0..count).map(|at| entry(number * half + at, 0)).collect());
+            world.certify(&ledger, number, &[1, 2, 3]);
+        }
+        assert_eq!([3, 4, 5].map(|last| start_of_window(&ledger, last).unwrap()), [0, 2, 3]);
+        let span = ConsenterSpan { founded_at: ledger.tip().unwrap(), moves: 1, config: world.config.clone() };
+        let vote = || opening(&channel(), &ledger, &span).unwrap();
+        let before = vote();
+        ledger.prune(3, b"").unwrap();
+        assert!(before.is_some() && vote() == before);
+        ledger.prune(5, b"").unwrap();
+        assert!(vote().is_none());
+    }
+}

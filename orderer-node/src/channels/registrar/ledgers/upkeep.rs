@@ -1,0 +1,63 @@
+//! Watches the ledgers: one may be above its bound, or wait for a block that the other orderers have pruned.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use block_store::ledger::Ledger;
+use fabric_proto::ChannelId;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::late_start;
+use crate::channels::registrar::Inner;
+
+/// Runs for as long as the registrar lives. `bytes_max` bounds the segments of each ledger.
+pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, bytes_max: Option<u64>) {
+    let (mut starting, mut pruning) = (Tasks::default(), Tasks::default());
+    loop {
+        sleep(INTERVAL).await;
+        let Some(inner) = registrar.upgrade() else { return };
+        for (id, ledger) in inner.ledgers() {
+            if let Some(want) = inner.want(&id) {
+                starting.begin(&id, late_start::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
+            }
+            if let Some(bytes_max) = bytes_max.filter(|bytes_max| ledger.bytes() > *bytes_max) {
+                pruning.begin(&id, keep_bound(registrar.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));
+            }
+        }
+    }
+}
+
+/// At most one task for each channel.
+#[derive(Default)]
+struct Tasks(BTreeMap<ChannelId, AbortOnDropHandle<()>>);
+
+impl Tasks {
+    fn begin(&mut self, id: &ChannelId, work: impl Future<Output = ()> + Send + 'static) {
+        if self.0.get(id).is_none_or(AbortOnDropHandle::is_finished) {
+            self.0.retain(|_, task| !task.is_finished());
+            self.0.insert(id.clone(), AbortOnDropHandle::new(tokio::spawn(work)));
+        }
+    }
+}
+
+/// Ends when the ledger is within its bound, or closed.
+async fn keep_bound(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>, bytes_max: u64) {
+    for attempt in 1_u64.. {
+        let began = Instant::now();
+        let (Some(inner), Some(ledger)) = (registrar.upgrade(), ledger.upgrade()) else { return };
+        let Err(error) = inner.prune_to(&id, &ledger, bytes_max).await else { return };
+        if attempt.is_power_of_two() {
+            tracing::warn!(channel = %id, mib = ledger.bytes() >> 20, why = format!("{error:#}"),
+                "the ledger is larger than BFT.Ordering.LedgerMiBMax allows");
+        }
+        drop((inner, ledger));
+        sleep(INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
+    }
+}
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// An attempt reads many blocks. If it is in vain, the pause after it is so many times as long.
+const PAUSE_FACTOR: u32 = 100;

@@ -1,0 +1,90 @@
+//! Writes the double votes that a replica finds into the folder `evidence` (docs/audit.md#evidence-of-misbehaviour).
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use block_store::evidence::Evidence;
+use block_store::group::OrderingGroup;
+use mod_smart::certificate::VoteKind;
+use replica_host::double_vote::{DOUBLE_VOTES_MAX, DoubleVote, Subject};
+use tokio::sync::watch;
+
+/// Writes each finding of a group once. A disk that fails delays only this task.
+pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::Receiver<Vec<DoubleVote>>) {
+    for at in 0_usize.. {
+        let Ok(double_vote) = found.wait_for(|found| found.len() > at).await.map(|found| found[at].clone()) else {
+            return;
+        };
+        let (replica, subject) = (double_vote.binding.replica, double_vote.ballots[0].subject);
+        let (culprit, id) = (group.name(replica), group.consenter(replica).map_or(0, |consenter| consenter.id));
+        let prefix = format!("consenter-{id}-group-{}-", hex::encode(&group.id().0[..8]));
+        let content = Evidence::new(&group, double_vote).encode();
+        loop {
+            let (dir, prefix, content) = (dir.clone(), prefix.clone(), content.clone());
+            let Ok(written) = tokio::task::spawn_blocking(move || write(&dir, &prefix, subject, &content)).await else {
+                return;
+            };
+            match written {
+                Ok(Some(file)) => {
+                    tracing::warn!(file = %file.display(), "{culprit} has voted twice, in the {subject}; the evidence is kept");
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::error!(%error, "{culprit} has voted twice, and the evidence cannot be written yet");
+                    tokio::time::sleep(RETRY_AFTER).await;
+                    continue;
+                }
+            }
+            break;
+        }
+    }
+}
+
+/// The new file. `None` if an earlier run has written it, or as many as are kept with this prefix.
+fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> io::Result<Option<PathBuf>> {
+    let name = match subject {
+        Subject::Round(VoteKind::Write, instance, epoch) => format!("write-{}-{}", instance.0, epoch.0),
+        Subject::Round(VoteKind::Accept, instance, epoch) => format!("accept-{}-{}", instance.0, epoch.0),
+        Subject::Checkpoint(instance) => format!("checkpoint-{}", instance.0),
+    };
+    let (path, temporary) = (dir.join(format!("{prefix}{name}.evidence")), dir.join(format!(".{prefix}new")));
+    fs::create_dir_all(dir)?;
+    let kept = fs::read_dir(dir)?.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    if kept.count() >= DOUBLE_VOTES_MAX || path.exists() {
+        return Ok(None);
+    }
+    let mut file = File::create(&temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&temporary, &path)?;
+    File::open(dir)?.sync_all()?;
+    Ok(Some(path))
+}
+
+/// Beside the folder of the groups, which a restore deletes.
+pub(crate) const FOLDER: &str = "evidence";
+
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::InstanceId;
+
+    use super::*;
+
+    #[test]
+    fn no_file_is_replaced_and_each_culprit_has_a_bound_of_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |prefix: &str, instance: u64, content: &str| {
+            write(dir.path(), prefix, Subject::Checkpoint(InstanceId(instance)), content.as_bytes()).unwrap()
+        };
+        let first = write("a-", 0, "first").unwrap();
+        assert_eq!((write("a-", 0, "again"), fs::read_to_string(first).unwrap()), (None, "first".to_owned()));
+        assert_eq!((1..20).filter_map(|instance| write("a-", instance, "more")).count(), DOUBLE_VOTES_MAX - 1);
+        assert!(write("b-", 0, "another").is_some());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), DOUBLE_VOTES_MAX + 1);
+    }
+}

@@ -1,0 +1,96 @@
+//! The operator's command to prune a ledger (docs/pruning.md).
+//!
+//! It arrives on the status socket. `POST /prune/CHANNEL/FIRST` drops the blocks below FIRST. A further segment names
+//! the folder of the archive, percent-encoded. The answer is 200 with what was done, or 409 with the reason why not.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use axum::Router;
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use fabric_proto::ChannelId;
+use frontend_shim::process::status::PeerUser;
+use serde::Deserialize;
+
+use crate::channels::registrar::Registrar;
+
+/// The route that asks for a pruning.
+#[must_use]
+pub fn route(channel: &ChannelId, first: u64, archive: Option<&str>) -> String {
+    let mut route = format!("/prune/{channel}/{first}");
+    if let Some(archive) = archive {
+        route.push('/');
+        for byte in archive.bytes() {
+            // Writing to a string cannot fail.
+            let _ =
+                if byte.is_ascii_alphanumeric() { route.write_char(byte.into()) } else { write!(route, "%{byte:02X}") };
+        }
+    }
+    route
+}
+
+/// What the status socket answers beside the status.
+pub(crate) fn routes(registrar: Registrar) -> Router {
+    Router::new()
+        .route("/prune/{channel}/{first}", post(on_prune))
+        .route("/prune/{channel}/{first}/{archive}", post(on_prune))
+        .route_layer(from_fn(admit_owner))
+        .with_state(registrar)
+}
+
+/// The socket may be open to monitoring, which must neither delete blocks nor write files as the node's user.
+async fn admit_owner(request: Request, next: Next) -> Response {
+    if request.extensions().get::<PeerUser>().is_some_and(|user| user.is_owner_or_root()) {
+        return next.run(request).await;
+    }
+    (StatusCode::CONFLICT, "only root and the user that runs the node may prune").into_response()
+}
+
+#[derive(Deserialize)]
+struct Asked {
+    channel: String,
+    first: u64,
+    archive: Option<String>,
+}
+
+async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) -> (StatusCode, String) {
+    // In a task, so that it is finished and logged even if the operator hangs up.
+    let pruning = tokio::spawn(async move {
+        registrar.prune(ChannelId::new(&asked.channel)?, asked.first, asked.archive.map(PathBuf::from)).await
+    });
+    match pruning.await.unwrap_or_else(|error| Err(error.into())) {
+        Ok(done) => (StatusCode::OK, done),
+        Err(error) => (StatusCode::CONFLICT, format!("{error:#}")),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::Extension;
+    use axum::extract::ConnectInfo;
+    use frontend_shim::audit::Caller;
+    use frontend_shim::process::status::{order, serve_with};
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_user_who_may_open_the_socket_cannot_prune() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("status.sock");
+        // The audit log needs the caller.
+        let guarded = || post(async |_: ConnectInfo<Caller>| "done").route_layer(from_fn(admit_owner));
+        let as_other = guarded().route_layer(Extension(PeerUser(Some(u32::MAX - 7))));
+        let routes = Router::new().route("/own", guarded()).route("/other", as_other);
+        tokio::spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), routes));
+        assert_eq!(order(&socket, "/own").await.unwrap().unwrap(), "done");
+        assert!(order(&socket, "/other").await.unwrap().unwrap_err().starts_with("only root"));
+    }
+}

@@ -1,0 +1,191 @@
+//! The proof that a member has signed two votes that contradict each other (docs/audit.md#evidence-of-misbehaviour).
+//!
+//! A correct replica votes once on each [`Subject`]: its vote is durable before it is signed, and after a lost disk it
+//! is silent wherever it may have voted. Every signature names the group, and the [`VoteBinding`] leads from the vote
+//! key to the key that the group's configuration pins. So the proof needs no trust in whoever presents it.
+
+mod detector;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
+use mod_smart::certificate::{SignedVote, Vote, VoteKind};
+use mod_smart::checkpoint::{CheckpointVote, SignedCheckpoint};
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{Client, Digest, Epoch, InstanceId, Keyring, Message, ReplicaId, Signature, View};
+
+pub use self::detector::{DOUBLE_VOTES_MAX, DoubleVotes};
+use crate::keys::{BindingReject, PinnedKey, VoteBinding, VotePublicKey};
+
+/// Two votes of one member, and what ties them to it. Only [`DoubleVote::verify`] tells whether they prove anything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DoubleVote {
+    /// Names the group, the member and its vote key.
+    pub binding: VoteBinding,
+    /// The votes.
+    pub ballots: [Ballot; 2],
+}
+
+/// A signed vote of any kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ballot {
+    /// What is voted on.
+    pub subject: Subject,
+    /// The batch or state that is voted for.
+    pub digest: Digest,
+    /// By the voter's vote key.
+    pub signature: Signature,
+}
+
+/// What a correct replica votes on once at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// The WRITE or the ACCEPT of an instance in one epoch.
+    Round(VoteKind, InstanceId, Epoch),
+    /// The state after an instance.
+    Checkpoint(InstanceId),
+}
+
+/// Why two votes prove nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DoubleVoteReject {
+    /// The vote key is not the member's in this group.
+    #[error(transparent)]
+    Binding(#[from] BindingReject),
+    /// The vote key did not sign this vote, counted from 1, for this group.
+    #[error("vote {0} is not signed by the accused member's vote key for this group")]
+    Signature(usize),
+    /// A correct replica may cast both.
+    #[error("the votes do not contradict each other: one is the {0}, the other the {1}")]
+    Subjects(Subject, Subject),
+    /// They are one vote.
+    #[error("the votes do not contradict each other: both are for the same digest")]
+    Digests,
+}
+
+impl DoubleVote {
+    /// Verifies that the holder of `pinned` has signed both votes in the group of `view`, and that they contradict each
+    /// other.
+    ///
+    /// # Errors
+    /// [`DoubleVoteReject`].
+    pub fn verify(&self, view: &View, pinned: &PinnedKey) -> Result<(), DoubleVoteReject> {
+        let Self { binding, ballots: [first, second] } = self;
+        binding.verify(view.group(), binding.replica, pinned)?;
+        if let Some(at) = self.ballots.iter().position(|ballot| !ballot.is_signed(view, binding)) {
+            return Err(DoubleVoteReject::Signature(at + 1));
+        }
+        if first.subject != second.subject {
+            return Err(DoubleVoteReject::Subjects(first.subject, second.subject));
+        }
+        if first.digest == second.digest { Err(DoubleVoteReject::Digests) } else { Ok(()) }
+    }
+
+    /// Appends it to a file's content.
+    pub fn encode(&self, writer: &mut Writer) {
+        self.binding.encode(writer);
+        self.ballots.iter().for_each(|ballot| ballot.encode(writer));
+    }
+
+    /// Takes one out of a file's content. It is not verified by that.
+    ///
+    /// # Errors
+    /// The bytes are not one.
+    pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
+        Ok(Self { binding: VoteBinding::decode(reader)?, ballots: [Ballot::decode(reader)?, Ballot::decode(reader)?] })
+    }
+}
+
+impl Ballot {
+    /// The vote that a message is, if it is one.
+    #[must_use]
+    pub const fn of(message: &Message) -> Option<Self> {
+        match message {
+            Message::Vote(SignedVote { vote, signature, .. }) => {
+                let subject = Subject::Round(vote.kind, vote.instance, vote.epoch);
+                Some(Self { subject, digest: vote.digest, signature: *signature })
+            }
+            Message::Checkpoint(SignedCheckpoint { vote, signature, .. }) => {
+                Some(Self { subject: Subject::Checkpoint(vote.instance), digest: vote.digest, signature: *signature })
+            }
+            _ => None,
+        }
+    }
+
+    fn is_signed(self, view: &View, binding: &VoteBinding) -> bool {
+        let (Self { subject, digest, signature }, voter, key) = (self, binding.replica, OneKey(binding.vote_key));
+        let verdict = match subject {
+            Subject::Round(kind, instance, epoch) => {
+                SignedVote { vote: Vote { kind, instance, epoch, digest }, voter, signature }.verify(view, &key)
+            }
+            Subject::Checkpoint(instance) => {
+                SignedCheckpoint { vote: CheckpointVote { instance, digest }, voter, signature }.verify(view, &key)
+            }
+        };
+        verdict.is_ok()
+    }
+
+    fn encode(&self, writer: &mut Writer) {
+        let (tag, instance) = self.subject.tag_and_instance();
+        writer.u8(tag);
+        writer.u64(instance.0);
+        if let Subject::Round(_, _, epoch) = self.subject {
+            writer.u64(epoch.0);
+        }
+        writer.raw(&self.digest.0);
+        writer.raw(&self.signature.0);
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
+        let subject = match (reader.u8()?, InstanceId(reader.u64()?)) {
+            (WRITE, instance) => Subject::Round(VoteKind::Write, instance, Epoch(reader.u64()?)),
+            (ACCEPT, instance) => Subject::Round(VoteKind::Accept, instance, Epoch(reader.u64()?)),
+            (CHECKPOINT, instance) => Subject::Checkpoint(instance),
+            (other, _) => return Err(CodecError::Tag(other)),
+        };
+        Ok(Self { subject, digest: Digest(reader.array()?), signature: Signature(reader.array()?) })
+    }
+}
+
+impl Subject {
+    const fn tag_and_instance(self) -> (u8, InstanceId) {
+        match self {
+            Self::Round(VoteKind::Write, instance, _) => (WRITE, instance),
+            Self::Round(VoteKind::Accept, instance, _) => (ACCEPT, instance),
+            Self::Checkpoint(instance) => (CHECKPOINT, instance),
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Round(VoteKind::Write, instance, epoch) => {
+                write!(f, "WRITE of instance {} in regency {}", instance.0, epoch.0)
+            }
+            Self::Round(VoteKind::Accept, instance, epoch) => {
+                write!(f, "ACCEPT of instance {} in regency {}", instance.0, epoch.0)
+            }
+            Self::Checkpoint(instance) => write!(f, "checkpoint after instance {}", instance.0),
+        }
+    }
+}
+
+/// Not [`crate::keys::VoteKeys`], which takes any signature for that of a member with two vote keys.
+struct OneKey(VotePublicKey);
+
+impl Keyring for OneKey {
+    fn verify_replica(&self, _: ReplicaId, message: &[u8], signature: &Signature) -> bool {
+        UnparsedPublicKey::new(&ED25519, self.0.0).verify(message, &signature.0).is_ok()
+    }
+
+    fn verify_client(&self, _: Client, _: &[u8], _: &Signature) -> bool {
+        false
+    }
+}
+
+const WRITE: u8 = 0;
+const ACCEPT: u8 = 1;
+const CHECKPOINT: u8 = 2;
