@@ -15,7 +15,7 @@ use replica_host::double_vote::{DoubleVote, DoubleVoteReject};
 use replica_host::keys::PinnedKey;
 use replica_host::settings::GroupSettings;
 
-use crate::group::{OrderingGroup, group_id};
+use crate::group::{OrderingGroup, group_id, marks_of};
 
 /// The content of an evidence file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Evidence {
     /// The evidence convicts none of them.
     pub fn verify<'a>(&self, config: &'a ChannelConfig) -> Result<&'a Consenter, EvidenceError> {
         let (consenters, binding) = (config.consenters(), &self.double_vote.binding);
-        let group = group_id(consenters, self.moves, &self.settings);
+        let group = group_id(consenters, &marks_of(config), self.moves, &self.settings);
         // Weights do not matter for single votes.
         let view = View::flat(group, consenters.len()).ok().filter(|_| group == binding.group);
         let view = view.ok_or(EvidenceError::Group(binding.group))?;

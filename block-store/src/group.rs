@@ -24,6 +24,7 @@ pub struct OrderingGroup {
     view: View,
     moves: u64,
     consenters: Vec<Consenter>,
+    marks: Vec<String>,
     /// The id of the group that the same consenters are under plain settings.
     plain_id: GroupId,
     /// The settings in force.
@@ -68,9 +69,14 @@ pub fn ordering_group_after(
     }
     let ids: Vec<u32> = consenters.iter().map(|consenter| consenter.id).collect();
     let settled = settings.settle(&ids);
-    let view = view(group_id(&consenters, moves, &settled.in_force), &ids, &settled.in_force)?;
-    let plain_id = group_id(&consenters, moves, &PLAIN);
-    Ok(OrderingGroup { view, moves, consenters, plain_id, settled, configured: settings.clone() })
+    let marks = marks_of(config);
+    let view = view(group_id(&consenters, &marks, moves, &settled.in_force), &ids, &settled.in_force)?;
+    let plain_id = group_id(&consenters, &marks, moves, &PLAIN);
+    Ok(OrderingGroup { view, moves, consenters, marks, plain_id, settled, configured: settings.clone() })
+}
+
+pub(crate) fn marks_of(config: &ChannelConfig) -> Vec<String> {
+    config.orderer_capabilities().group_marks().map(str::to_owned).collect()
 }
 
 fn view(group: GroupId, ids: &[u32], settings: &GroupSettings) -> Result<View, ViewError> {
@@ -165,13 +171,15 @@ impl OrderingGroup {
         self.position(|member| member.client_tls_cert.spki_der() == key || member.server_tls_cert.spki_der() == key)
     }
 
-    /// Does this configuration name the members of this group, wherever they are reached now?
+    /// Does this configuration name the members and marks of this group, wherever they are reached now?
     #[must_use]
     pub fn is_of(&self, config: &ChannelConfig) -> bool {
         let is_same =
             |(ours, theirs): (&Consenter, &Consenter)| ours.id == theirs.id && ours.pinned_key() == theirs.pinned_key();
         let theirs = config.consenters();
-        theirs.len() == self.consenters.len() && self.consenters.iter().zip(theirs).all(is_same)
+        config.orderer_capabilities().group_marks().eq(&self.marks)
+            && theirs.len() == self.consenters.len()
+            && self.consenters.iter().zip(theirs).all(is_same)
     }
 
     /// The name of a replica in log lines.
@@ -211,9 +219,14 @@ pub fn contact_of(consenter: &Consenter) -> Contact {
     }
 }
 
-/// The hash that names a group: of every member's id and pinned key, in order, the incarnation, and the settings if
-/// they are not plain.
-pub(crate) fn group_id(consenters: &[Consenter], incarnation: u64, settings: &GroupSettings) -> GroupId {
+/// The hash that names a group: of every member's id and pinned key, in order, the incarnation, the group marks, and the
+/// settings if they are not plain.
+pub(crate) fn group_id(
+    consenters: &[Consenter],
+    marks: &[String],
+    incarnation: u64,
+    settings: &GroupSettings,
+) -> GroupId {
     let mut hash = Sha256::new();
     hash.update(b"ordering group 1");
     hash.update((consenters.len() as u32).to_be_bytes());
@@ -224,6 +237,11 @@ pub(crate) fn group_id(consenters: &[Consenter], incarnation: u64, settings: &Gr
         hash.update(key);
     }
     hash.update(incarnation.to_be_bytes());
+    for mark in marks {
+        hash.update(b"mark");
+        hash.update((mark.len() as u32).to_be_bytes());
+        hash.update(mark);
+    }
     if *settings != PLAIN {
         let mut writer = Writer::default();
         settings.encode(&mut writer);
@@ -284,7 +302,7 @@ mod tests {
         let mut consenters = group.consenters().to_vec();
         consenters[1].host = "elsewhere.example.com".to_owned();
         consenters[1].port += 1;
-        let id = |consenters: &[Consenter], incarnation| group_id(consenters, incarnation, &PLAIN);
+        let id = |consenters: &[Consenter], incarnation| group_id(consenters, &[], incarnation, &PLAIN);
         assert_eq!(id(&consenters, 0), group.plain_id());
         assert_ne!(id(&consenters, 1), group.plain_id());
         assert_ne!(id(&consenters[..3], 0), group.plain_id());

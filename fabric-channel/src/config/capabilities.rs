@@ -3,12 +3,19 @@
 //! An unknown name means that members may rely on rules that this service does not implement, so an orderer refuses the
 //! channel (docs/fabric-contract.md#valid-configurations). The validity of a *bundle* does not depend on it, because
 //! Fabric separates the two.
+//!
+//! Peers ignore the capabilities of the orderer group, and every Fabric tool preserves them. So the *group marks* of
+//! this service stand there: names that, beside the consenters, say which ordering group has the channel.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU32;
 
 use fabric_proto::common::Capabilities as CapabilitiesMessage;
 
 use crate::msp::version::MspVersion;
+
+const MARK_PREFIX: &str = "MOD_SMART_";
+const INCARNATION_PREFIX: &str = "MOD_SMART_INCARNATION_";
 
 /// Capabilities of the channel group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -86,7 +93,26 @@ impl OrdererCapabilities {
     /// The first capability that this service does not support.
     #[must_use]
     pub fn unknown(&self) -> Option<&str> {
-        first_unknown(&self.0, &["V1_1", "V1_4_2", "V2_0"])
+        let incarnation = self.incarnation().map(Self::incarnation_mark);
+        let known = ["V1_1", "V1_4_2", "V2_0"].into_iter().chain(incarnation.as_deref());
+        first_unknown(&self.0, &known.collect::<Vec<_>>())
+    }
+
+    /// The group marks in sorted order. A configuration with other marks moves the channel to another group.
+    pub fn group_marks(&self) -> impl Iterator<Item = &str> {
+        self.names().filter(|name| name.starts_with(MARK_PREFIX))
+    }
+
+    /// The incarnation that the marks name. Any second one, or another spelling of the number, is unknown.
+    #[must_use]
+    pub fn incarnation(&self) -> Option<NonZeroU32> {
+        self.names().find_map(|name| name.strip_prefix(INCARNATION_PREFIX)?.parse().ok())
+    }
+
+    /// The mark that names this incarnation.
+    #[must_use]
+    pub fn incarnation_mark(incarnation: NonZeroU32) -> String {
+        format!("{INCARNATION_PREFIX}{incarnation}")
     }
 
     /// From V1_1: envelopes with an expired creator certificate are refused.

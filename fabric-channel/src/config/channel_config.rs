@@ -18,6 +18,7 @@ use thiserror::Error;
 use crate::config::bft_options::{BftOptions, BftOptionsError};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
+use crate::config::capabilities::OrdererCapabilities;
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
@@ -195,6 +196,12 @@ impl ChannelConfig {
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.bundle.sequence()
+    }
+
+    /// The capabilities of the orderer group, with the group marks.
+    #[must_use]
+    pub const fn orderer_capabilities(&self) -> &OrdererCapabilities {
+        &self.orderer.capabilities
     }
 
     /// The limits by which blocks are cut.

@@ -43,13 +43,15 @@ pub enum MoveError {
     },
 }
 
-/// True if both have the same consensus type and the same consenter ids with the same pinned keys.
+/// True if both have the same consensus type, the same consenter ids with the same pinned keys, and the same group
+/// marks: one group orders under both.
 #[must_use]
 pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let members = |config: &ChannelConfig| -> Vec<_> {
         config.consenters().iter().map(|consenter| (consenter.id, consenter.pinned_key().clone())).collect()
     };
-    is_bft(current) == is_bft(next) && members(current) == members(next)
+    let has_same_marks = current.orderer_capabilities().group_marks().eq(next.orderer_capabilities().group_marks());
+    is_bft(current) == is_bft(next) && members(current) == members(next) && has_same_marks
 }
 
 /// Checks that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
