@@ -97,8 +97,7 @@ impl Evidence {
         let view = View::flat(group, consenters.len()).ok().filter(|_| group == binding.group);
         let view = view.ok_or(EvidenceError::Group(binding.group))?;
         let accused = consenters.get(binding.replica.index()).ok_or(EvidenceError::Replica(binding.replica))?;
-        let certificate = accused.identity.as_ref().map_or(&accused.server_tls_cert, |identity| &identity.certificate);
-        let key = certificate.public_key().clone();
+        let key = accused.pinned_certificate().public_key().clone();
         let pinned = PinnedKey::new(move |statement, signature| key.verifies_statement(statement, signature));
         self.double_vote.verify(&view, &pinned)?;
         Ok(accused)

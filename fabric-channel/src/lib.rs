@@ -98,6 +98,7 @@ pub use msp::node_ous::{NodeOus, OuIdentifier};
 pub use msp::provider::Msp;
 pub use msp::setup::MspError;
 pub use msp::tls_client::check_tls_client;
+pub use msp::verdict::{SignatureVerdict, SignatureVerdicts};
 pub use msp::version::MspVersion;
 pub use policy::block_validation::{BlockPolicy, VerifiedSigner, bft_quorum, derived_bft_policy};
 pub use policy::evaluation::{ImplicitMetaPolicy, Policy, PolicyError, SignaturePolicy};

@@ -14,4 +14,5 @@ pub(crate) mod node_ous;
 pub(crate) mod provider;
 pub(crate) mod setup;
 pub(crate) mod tls_client;
+pub(crate) mod verdict;
 pub(crate) mod version;

@@ -35,6 +35,7 @@ use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
+use crate::extras::{Extras, ExtrasGuard, Recorders};
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL};
 
 /// All channels of this process. Clones share them.
@@ -54,7 +55,7 @@ struct Registry {
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     room: Room,
     expected: OnceLock<Expected>,
-    audit: Option<AuditLog>,
+    recorders: Recorders,
 }
 
 /// Tells whether clients have reason to expect a channel here.
@@ -148,23 +149,33 @@ impl Channels {
     /// # Errors
     /// When the system gives no thread.
     pub fn new() -> io::Result<Self> {
-        Self::with_audit(None)
+        Self::recording(Recorders::default())
     }
 
-    /// The same for a process that may have an audit log. With one, channels must be added inside a tokio runtime.
+    /// The same for a process with these extras, which it starts. Channels must be added inside a tokio runtime.
     ///
     /// # Errors
-    /// When the system gives no thread.
-    pub fn with_audit(audit: Option<AuditLog>) -> io::Result<Self> {
-        let registry = Arc::new(Registry { audit, ..Registry::default() });
+    /// The system gives no thread, or the audit log cannot be opened.
+    pub fn with_extras(extras: &Extras) -> io::Result<(Self, ExtrasGuard)> {
+        let (recorders, guard) = extras.start()?;
+        Ok((Self::recording(recorders)?, guard))
+    }
+
+    fn recording(recorders: Recorders) -> io::Result<Self> {
+        let registry = Arc::new(Registry { recorders, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
-        thread::Builder::new().name("ledger-sync".into()).spawn(move || {
-            while let Some(registry) = watched.upgrade() {
-                Stage::Ledger.within(|| sync_ledgers(&registry));
-                drop(registry);
-                thread::sleep(LEDGER_SYNC_INTERVAL);
-            }
-        })?;
+        thread::Builder::new()
+            .name("ledger-sync".into())
+            .spawn(move || {
+                while let Some(registry) = watched.upgrade() {
+                    Stage::Ledger.within(|| sync_ledgers(&registry));
+                    drop(registry);
+                    thread::sleep(LEDGER_SYNC_INTERVAL);
+                }
+            })
+            .map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot start the thread that syncs ledgers: {error}"))
+            })?;
         Ok(Self { registry })
     }
 
@@ -224,7 +235,7 @@ impl Channels {
     /// The audit log of this process, if it has one.
     #[must_use]
     pub fn audit(&self) -> Option<&AuditLog> {
-        self.registry.audit.as_ref()
+        self.registry.recorders.audit.as_ref()
     }
 
     /// The number that [`Channels::watch_revision`] follows.

@@ -10,6 +10,7 @@ pub mod api;
 pub mod audit;
 pub mod channels;
 mod deprecated;
+pub mod extras;
 pub mod identity;
 pub mod limits;
 pub mod links;

@@ -73,10 +73,10 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 async fn run(config: PathBuf) -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     plain_log(filter, &[FRONTEND_TARGETS], std::io::stderr).init();
-    let (settings, audit) = Settings::load_with_audit(&config)?;
+    let (settings, extras) = Settings::load_with_extras(&config)?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     descriptors::raise_limit();
-    let running = Standalone::start_with_audit(settings, audit).await?;
+    let running = Standalone::start_with_extras(settings, extras).await?;
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}

@@ -95,11 +95,11 @@ fn main() -> ExitCode {
 }
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
-    let (config, audit) = Config::load_with_audit(config)?;
+    let (config, extras) = Config::load_with_extras(config)?;
     let filter = EnvFilter::try_new(&config.log)?;
     plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
-    run(programs::node_with_audit(config, audit, log))
+    run(programs::node_with_extras(config, extras, log))
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -11,8 +11,9 @@ use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
-use frontend_shim::audit::{self, AuditGuard, AuditLog, AuditSettings};
+use frontend_shim::audit;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
+use frontend_shim::extras::{Extras, ExtrasGuard};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningKey;
@@ -47,18 +48,10 @@ use crate::stop_signals::{StopSignals, Terminal};
 /// # Errors
 /// What keeps it from starting, or the fault that ended it.
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
-    run_with_audit(config, None, log).await
+    run_with_extras(config, Extras::default(), log).await
 }
 
-/// Like [`run`], and keeps this audit log.
-///
-/// # Errors
-/// See [`run`].
-pub async fn run_with_audit(
-    config: Resolved,
-    audit: Option<AuditSettings>,
-    log: Arc<dyn LogSpec>,
-) -> anyhow::Result<()> {
+pub(crate) async fn run_with_extras(config: Resolved, extras: Extras, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
     handle_file_size_signal()?;
     descriptors::raise_limit();
     let (faults, mut fault) = Faults::channel();
@@ -69,7 +62,7 @@ pub async fn run_with_audit(
     let disks = Disks::of(&config);
     let serving = async {
         disks.wait_for_room().await;
-        if let Err(error) = start_with_audit(&config, audit, log, faults, shutdown.clone()).await {
+        if let Err(error) = start_with_extras(&config, extras, log, faults, shutdown.clone()).await {
             // The start error may only be the consequence of a fault.
             return Err(fault.try_recv().map_or(error, |fault| {
                 fault.log();
@@ -106,16 +99,12 @@ pub async fn start(
     faults: Faults,
     shutdown: CancellationToken,
 ) -> anyhow::Result<Registrar> {
-    start_with_audit(config, None, log, faults, shutdown).await
+    start_with_extras(config, Extras::default(), log, faults, shutdown).await
 }
 
-/// Like [`start`], and keeps this audit log.
-///
-/// # Errors
-/// See [`start`].
-pub async fn start_with_audit(
+async fn start_with_extras(
     config: &Resolved,
-    audit: Option<AuditSettings>,
+    extras: Extras,
     log: Arc<dyn LogSpec>,
     faults: Faults,
     shutdown: CancellationToken,
@@ -123,7 +112,7 @@ pub async fn start_with_audit(
     let stamp = Stamp::read(&config.data_dir)?;
     let owned = config.clone();
     // A token may take long to answer.
-    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, audit.as_ref())).await??;
+    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
     let started = node.start(config, log, faults, shutdown).await;
     let advise =
         |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
@@ -140,13 +129,13 @@ struct Node {
     /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
     tls_key: Arc<SigningKey>,
     channels: Channels,
-    audit: Option<AuditGuard>,
+    extras: ExtrasGuard,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
 }
 
 impl Node {
-    fn prepare(config: &Resolved, audit: Option<&AuditSettings>) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, extras: &Extras) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -162,14 +151,13 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        let (log, audit) = audit.map(AuditLog::open).transpose()?.unzip();
-        let channels = Channels::with_audit(log).context("cannot start the thread that syncs ledgers")?;
+        let (channels, extras) = Channels::with_extras(extras)?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
             Ok((path.clone(), block.into()))
         };
         let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
-        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, audit, join_blocks })
+        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, extras, join_blocks })
     }
 
     async fn start(
@@ -250,11 +238,11 @@ impl Node {
         tokio::spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.channels.room().clone(), shutdown.clone());
         tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // Listeners, frontends and the audit log live as long as the node.
-        let audit = self.audit.take();
+        // Listeners, frontends and extras live as long as the node.
+        let extras = self.extras;
         tokio::spawn(async move {
             shutdown.cancelled().await;
-            drop((observer, closing, audit));
+            drop((observer, closing, extras));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)

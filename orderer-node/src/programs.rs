@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use frontend_shim::audit::AuditSettings;
+use frontend_shim::extras::Extras;
 use futures::future::LocalBoxFuture;
 
 use crate::config::Resolved;
@@ -15,17 +15,17 @@ use crate::operations::LogSpec;
 /// [`crate::node::run`].
 #[inline(never)]
 pub fn node(config: Resolved, log: Arc<dyn LogSpec>) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    node_with_audit(config, None, log)
+    node_with_extras(config, Extras::default(), log)
 }
 
-/// [`crate::node::run_with_audit`].
+/// The same with these extras, which the functions `load_with_extras` give.
 #[inline(never)]
-pub fn node_with_audit(
+pub fn node_with_extras(
     config: Resolved,
-    audit: Option<AuditSettings>,
+    extras: Extras,
     log: Arc<dyn LogSpec>,
 ) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(crate::node::run_with_audit(config, audit, log))
+    Box::pin(crate::node::run_with_extras(config, extras, log))
 }
 
 /// [`crate::dev::run`].

@@ -7,7 +7,9 @@ use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_channel::limits::UPDATE_SIGNATURES_MAX;
 use fabric_channel::update::{ElementKey, ElementKind};
-use fabric_channel::{Bundle, Identity, Policy, Shortfall, SignedData, SubShortfall};
+use fabric_channel::{
+    Bundle, Identity, Policy, Shortfall, SignatureVerdict, SignatureVerdicts, SignedData, SubShortfall,
+};
 use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
@@ -31,7 +33,8 @@ impl Signers {
         let entries: Vec<_> = entries.collect();
         let signed: Vec<SignedData<'_>> =
             entries.iter().map(|(data, identity, signature)| SignedData { data, identity, signature }).collect();
-        let lines = signed.iter().map(|entry| describe_signature(current, entry)).collect();
+        let mut verdicts = SignatureVerdicts::new(current.msps());
+        let lines = signed.iter().map(|entry| describe_signature(entry, verdicts.examine(entry))).collect();
         Self { good: current.msps().distinct_signers(&signed), lines }
     }
 
@@ -42,19 +45,12 @@ impl Signers {
     }
 }
 
-fn describe_signature(current: &Bundle, entry: &SignedData<'_>) -> String {
+fn describe_signature(entry: &SignedData<'_>, verdict: SignatureVerdict) -> String {
     let name = display::identity(entry.identity);
-    let identity = match current.msps().deserialise(entry.identity) {
-        Ok(identity) => identity,
-        Err(why) => return format!("{name}: does not count, {why}"),
-    };
-    if let Err(why) = identity.verify(entry.data, entry.signature) {
-        return format!("{name}: does not count, {why}");
+    match (verdict.signer, verdict.flaw) {
+        (Some(signer), None) => format!("{name}: good, {}", display::expiry(signer.certificate())),
+        (_, flaw) => format!("{name}: does not count, {}", flaw.unwrap_or_default()),
     }
-    if let Err(why) = identity.validity() {
-        return format!("{name}: does not count, {why}");
-    }
-    format!("{name}: good, {}", display::expiry(identity.certificate()))
 }
 
 /// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.

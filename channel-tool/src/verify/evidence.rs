@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result
 
 fn describe(evidence: &Evidence, culprit: &Consenter, report: &mut String) {
     let (binding, [first, second]) = (&evidence.double_vote.binding, &evidence.double_vote.ballots);
-    let certificate = culprit.identity.as_ref().map_or(&culprit.server_tls_cert, |identity| &identity.certificate);
+    let certificate = culprit.pinned_certificate();
     let msp_id = culprit.msp_id.as_deref().unwrap_or("no known MSP");
     line!(report, "voted twice    consenter {} at {} of {msp_id}", culprit.id, culprit.address());
     line!(report, "certificate    {}", certificate.subject_text());

@@ -107,14 +107,17 @@ pub enum ConsentersError {
 }
 
 impl Consenter {
-    /// The key by which other replicas recognise this one: of its identity (BFT) or of its server TLS certificate
-    /// (etcdraft), as `SubjectPublicKeyInfo` in DER.
+    /// The certificate by whose key other replicas recognise this one: its identity (BFT) or its server TLS certificate
+    /// (etcdraft).
+    #[must_use]
+    pub fn pinned_certificate(&self) -> &Certificate {
+        self.identity.as_ref().map_or(&self.server_tls_cert, |identity| &identity.certificate)
+    }
+
+    /// The key of [`Consenter::pinned_certificate`], as `SubjectPublicKeyInfo` in DER.
     #[must_use]
     pub fn pinned_key(&self) -> &Bytes {
-        match &self.identity {
-            Some(identity) => identity.certificate.spki_der(),
-            None => self.server_tls_cert.spki_der(),
-        }
+        self.pinned_certificate().spki_der()
     }
 
     /// Its address for other replicas, `host:port`.

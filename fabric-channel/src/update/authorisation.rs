@@ -11,7 +11,7 @@ use super::reading::Signatures;
 use crate::config::bundle::Bundle;
 use crate::limits::UNAUTHORISED_SHOWN_MAX;
 use crate::msp::identity::Identity;
-use crate::msp::manager::{Msps, SignedData};
+use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
 use crate::policy::evaluation::Policy;
 use crate::update::unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 
@@ -46,8 +46,9 @@ pub(super) fn check(
         return Ok(());
     }
     let more = count - elements.len();
+    let mut examined = SignatureVerdicts::new(current.msps());
     let signatures: Vec<SignatureReport> =
-        signed.iter().take(UNAUTHORISED_SHOWN_MAX).map(|entry| report(current.msps(), entry)).collect();
+        signed.iter().take(UNAUTHORISED_SHOWN_MAX).map(|entry| report(examined.examine(entry))).collect();
     let more_signatures = signed.len() - signatures.len();
     Err(UpdateError::NotAuthorised(Box::new(Unauthorised { elements, more, signatures, more_signatures })))
 }
@@ -98,16 +99,6 @@ impl Verdicts<'_> {
     }
 }
 
-fn report(msps: &Msps, entry: &SignedData<'_>) -> SignatureReport {
-    let identity = match msps.deserialise(entry.identity) {
-        Ok(identity) => identity,
-        Err(error) => return SignatureReport { signer: "unknown signer".to_owned(), flaw: Some(error.to_string()) },
-    };
-    let signer = identity.to_string();
-    let flaw = match (identity.verify(entry.data, entry.signature), identity.validity()) {
-        (Err(error), _) => Some(error.to_string()),
-        (Ok(()), Err(error)) => Some(error.to_string()),
-        (Ok(()), Ok(())) => None,
-    };
-    SignatureReport { signer, flaw }
+fn report(SignatureVerdict { signer, flaw }: SignatureVerdict) -> SignatureReport {
+    SignatureReport { signer: signer.map_or_else(|| "unknown signer".to_owned(), |signer| signer.to_string()), flaw }
 }

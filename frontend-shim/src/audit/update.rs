@@ -1,9 +1,7 @@
 //! Who submitted and who signed a configuration update, for an audit entry.
 
-use std::collections::BTreeSet;
-
 use fabric_channel::limits::UPDATE_SIGNATURES_MAX;
-use fabric_channel::{Certificate, ChannelConfig, Identity};
+use fabric_channel::{Certificate, ChannelConfig, SignatureVerdicts, SignedData};
 use fabric_proto::common::{ConfigSignature, SignatureHeader};
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, go, wire};
@@ -52,12 +50,12 @@ impl Update {
     #[must_use]
     pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: Scrutiny) -> Self {
         let creator = envelope.signature_header().map(|header| &header.creator[..]).unwrap_or_default();
-        let config = config.ok_or("the channel is not served here");
-        let verdict = verify(config, creator, &[&envelope.payload()[..]], envelope.signature());
-        let submitter = Party::new(creator, verdict.err());
-        let (config, examined_max) = match scrutiny {
-            Scrutiny::Full => (config, UPDATE_SIGNATURES_MAX),
-            Scrutiny::Brief if submitter.counted => (config, BRIEF_SIGNERS_MAX),
+        let msps = config.map(ChannelConfig::msps).ok_or("the channel is not served here");
+        let signed = SignedData { data: envelope.payload(), identity: creator, signature: envelope.signature() };
+        let submitter = Party::new(creator, flaw(&mut msps.map(SignatureVerdicts::new), &signed));
+        let (msps, examined_max) = match scrutiny {
+            Scrutiny::Full => (msps, UPDATE_SIGNATURES_MAX),
+            Scrutiny::Brief if submitter.counted => (msps, BRIEF_SIGNERS_MAX),
             Scrutiny::Brief => {
                 (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
             }
@@ -68,15 +66,14 @@ impl Update {
             fields.filter(move |field| field.number == number).filter_map(|field| field.content())
         };
         let update = fields(CONFIG_UPDATE_FIELD).last().unwrap_or_default();
-        let mut counted = BTreeSet::new();
+        let mut verdicts = msps.map(SignatureVerdicts::new);
         let signer = |encoded: &[u8]| {
             let entry = go::decode::<ConfigSignature>(encoded).unwrap_or_default();
             let creator = go::decode::<SignatureHeader>(entry.signature_header.clone()).unwrap_or_default().creator;
-            let flaw = match verify(config, &creator, &[&entry.signature_header[..], update], &entry.signature) {
-                Ok(identity) => (!counted.insert(identity.key().clone())).then(|| "it has signed before".to_owned()),
-                Err(flaw) => Some(flaw),
-            };
-            Party::new(&creator, flaw)
+            // The update may be long.
+            let data = if verdicts.is_ok() { [&entry.signature_header[..], update].concat() } else { Vec::new() };
+            let signed = SignedData { data: &data, identity: &creator, signature: &entry.signature };
+            Party::new(&creator, flaw(&mut verdicts, &signed))
         };
         let mut signers: Vec<Party> = fields(SIGNATURES_FIELD).take(examined_max).map(signer).collect();
         // Worthless signatures must not push those that count out of the entry.
@@ -101,17 +98,9 @@ impl Party {
     }
 }
 
-/// The identity, if it is valid in the channel and has signed these parts. `config` may be the reason not to look.
-fn verify(
-    config: Result<&ChannelConfig, &str>,
-    creator: &[u8],
-    parts: &[&[u8]],
-    signature: &[u8],
-) -> Result<Identity, String> {
-    let identity = config?.msps().deserialise(creator).map_err(|error| error.to_string())?;
-    identity.validity().map_err(|error| error.to_string())?;
-    identity.verify(&parts.concat(), signature).map_err(|error| error.to_string())?;
-    Ok(identity)
+/// Why a signature does not count. `verdicts` may be the reason not to look.
+fn flaw(verdicts: &mut Result<SignatureVerdicts<'_>, &str>, entry: &SignedData<'_>) -> Option<String> {
+    verdicts.as_mut().map_or_else(|why| Some((*why).to_owned()), |verdicts| verdicts.examine(entry).flaw)
 }
 
 /// The fields of `ConfigUpdateEnvelope`.

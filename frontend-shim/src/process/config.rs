@@ -23,7 +23,7 @@ use serde::de::Error as _;
 pub use self::error::SettingsError;
 use self::file::Written;
 use crate::admission::authentication::Authentication;
-use crate::audit::AuditSettings;
+use crate::extras::Extras;
 use crate::identity::local_msp::LocalMsp;
 
 /// The resolved settings of a standalone frontend.
@@ -85,23 +85,23 @@ pub struct ChannelSettings {
 }
 
 impl Settings {
-    /// Reads a configuration file and everything it names, for a frontend without an audit log.
+    /// Reads a configuration file and everything it names, for a frontend without [`Extras`].
     ///
     /// # Errors
     /// [`SettingsError`]: what is wrong, and in which file.
     pub fn load(path: &Path) -> Result<Self, SettingsError> {
-        let (settings, audit) = Self::load_with_audit(path)?;
-        if audit.is_some() {
+        let (settings, extras) = Self::load_with_extras(path)?;
+        if extras.audit.is_some() {
             tracing::warn!("{}: [audit] is ignored, because this program keeps no audit log", path.display());
         }
         Ok(settings)
     }
 
-    /// Like [`Settings::load`], and also gives the section `[audit]`.
+    /// Like [`Settings::load`], and also gives what [`Settings`] has no field for.
     ///
     /// # Errors
     /// See [`Settings::load`].
-    pub fn load_with_audit(path: &Path) -> Result<(Self, Option<AuditSettings>), SettingsError> {
+    pub fn load_with_extras(path: &Path) -> Result<(Self, Extras), SettingsError> {
         let text = input_files::read_text(path)
             .map_err(|error| SettingsError::Unreadable { path: error.path, source: error.cause.into() })?;
         let mut written: Written = input_files::toml::read(&text).map_err(|error| SettingsError::Syntax {
@@ -109,7 +109,7 @@ impl Settings {
             source: toml::de::Error::custom(error).into(),
         })?;
         let audit = written.audit.take().map(|audit| audit.resolve(path));
-        Ok((written.resolve(path)?, audit))
+        Ok((written.resolve(path)?, Extras { audit }))
     }
 }
 

@@ -18,8 +18,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::service::{Service, ServiceLimits};
 use crate::api::tls_clients::{CertificateBinding, serve_tls};
-use crate::audit::{AuditGuard, AuditLog, AuditSettings};
 use crate::channels::{Channels, ChannelsError};
+use crate::extras::{Extras, ExtrasGuard};
 use crate::identity::client_chains;
 use crate::identity::signing::SigningKey;
 use crate::identity::token::TokenKey;
@@ -77,7 +77,7 @@ pub struct Standalone {
     sockets: Vec<PathBuf>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    audit: Option<AuditGuard>,
+    extras: ExtrasGuard,
 }
 
 impl Standalone {
@@ -86,14 +86,14 @@ impl Standalone {
     /// # Errors
     /// [`StandaloneError`]; nothing runs then.
     pub async fn start(settings: Settings) -> Result<Self, StandaloneError> {
-        Self::start_with_audit(settings, None).await
+        Self::start_with_extras(settings, Extras::default()).await
     }
 
-    /// Like [`Standalone::start`], and keeps this audit log.
+    /// Like [`Standalone::start`], with these extras.
     ///
     /// # Errors
     /// See [`Standalone::start`].
-    pub async fn start_with_audit(settings: Settings, audit: Option<AuditSettings>) -> Result<Self, StandaloneError> {
+    pub async fn start_with_extras(settings: Settings, extras: Extras) -> Result<Self, StandaloneError> {
         if !settings.stage_times {
             stages::switch_off();
         }
@@ -105,8 +105,7 @@ impl Standalone {
             true => io::Error::other(format!("{}: {error}", stamp.advice())).into(),
             false => error,
         };
-        let (log, audit) = audit.as_ref().map(AuditLog::open).transpose()?.unzip();
-        let channels = Channels::with_audit(log)?;
+        let (channels, extras) = Channels::with_extras(&extras)?;
         let mut served = Vec::new();
         for (id, channel) in settings.channels {
             let ledger = ledger(&settings.data_dir, &id, &channel).map_err(advise)?;
@@ -141,7 +140,7 @@ impl Standalone {
             sockets: settings.status_socket.into_iter().collect(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
-            audit,
+            extras,
         };
         for listener in listeners {
             running.serve(listener, service.clone())?;
@@ -170,9 +169,7 @@ impl Standalone {
         self.frontends.stop().await;
         self.tasks.close();
         self.tasks.wait().await;
-        if let Some(audit) = self.audit {
-            drop(tokio::task::spawn_blocking(move || drop(audit)).await);
-        }
+        drop(tokio::task::spawn_blocking(move || drop(self.extras)).await);
         if let Some(key) = self.key {
             drop(tokio::task::spawn_blocking(move || key.token().map(TokenKey::close)).await);
         }

@@ -57,7 +57,7 @@ fn start() -> anyhow::Result<()> {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let environment: Environment = variables.map(|(name, value)| (text(name), text(value))).collect();
     let working_dir = std::env::current_dir().context("there is no working directory")?;
-    let (loaded, audit) = orderer_yaml::load_with_audit(&environment, &working_dir)?;
+    let (loaded, extras) = orderer_yaml::load_with_extras(&environment, &working_dir)?;
     let log = logging::start(&loaded.config.log, &loaded.config.log_format)?;
     tracing::info!(version = version::VERSION, commit = version::COMMIT, file = %loaded.path.display(), "starting");
     for notice in &loaded.notices {
@@ -66,7 +66,7 @@ fn start() -> anyhow::Result<()> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
         let asked = signal(SignalKind::user_defined1())?;
         tokio::spawn(answer_user_signals(asked));
-        programs::node_with_audit(loaded.config, audit, Arc::new(log)).await
+        programs::node_with_extras(loaded.config, extras, Arc::new(log)).await
     })
 }
 

@@ -42,6 +42,10 @@ impl crate::channels::participation::Registrar for Administration {
         self.registrar.list()
     }
 
+    fn channels(&self) -> Option<Channels> {
+        Some(self.channels.clone())
+    }
+
     fn info(&self, id: &ChannelId) -> Option<ChannelInfo> {
         self.registrar.info(id)
     }

@@ -42,6 +42,11 @@ pub trait Registrar: Send + Sync + 'static {
         None
     }
 
+    /// The channels that the process serves. Every call is recorded in their audit log, if they have one.
+    fn channels(&self) -> Option<Channels> {
+        None
+    }
+
     /// Joins a channel. The returned state is already in effect and survives a crash.
     fn join(&self, block: JoinBlock) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
@@ -103,23 +108,12 @@ pub async fn serve(
     registrar: Arc<dyn Registrar>,
     stop: CancellationToken,
 ) -> Result<HttpHandle, AdminError> {
-    serve_audited(address, tls, settings, registrar, None, stop).await
-}
-
-/// Like [`serve`], and records every call in the audit log of these channels' process, if it has one.
-pub(crate) async fn serve_audited(
-    address: &str,
-    tls: Option<&HttpTls>,
-    settings: ParticipationSettings,
-    registrar: Arc<dyn Registrar>,
-    channels: Option<Channels>,
-    stop: CancellationToken,
-) -> Result<HttpHandle, AdminError> {
     if tls.is_some_and(|tls| !tls.client_auth_required) {
         return Err(AdminError::ClientAuthNotRequired);
     }
+    let auditor = registrar.channels().and_then(audit::Auditor::of);
     let (mut server, mut router) = (HttpServer::bind(address, tls).await?, router(registrar, settings));
-    if let Some(auditor) = channels.and_then(audit::Auditor::of) {
+    if let Some(auditor) = auditor {
         (server, router) = auditor.attach(server, router);
     }
     let limits = HttpLimits { connections_max: ADMINISTRATORS_MAX, ..HttpLimits::default() };

@@ -27,7 +27,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use frontend_shim::audit::AuditSettings;
+use frontend_shim::extras::Extras;
 use input_files::yaml::{self, NotYaml};
 
 use self::collect::Collection;
@@ -59,7 +59,7 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
     load_settings(environment, working_dir).map(|(loaded, _)| loaded)
 }
 
-/// As [`load`], for a node that is about to start without an audit log.
+/// As [`load`], for a node that is about to start without [`Extras`].
 ///
 /// # Errors
 /// Also a file that the node needs and cannot open, with the key and the line or variable that names it; and
@@ -72,16 +72,15 @@ pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<L
     }
 }
 
-/// As [`load_and_check`], and gives `BFT.Audit` for [`crate::node::run_with_audit`].
+/// As [`load_and_check`], and gives the extras for [`crate::programs::node_with_extras`].
 ///
 /// # Errors
 /// As [`load`], and a file that the node needs and cannot open.
-pub fn load_with_audit(
-    environment: &Environment,
-    working_dir: &Path,
-) -> Result<(Loaded, Option<AuditSettings>), OrdererYamlError> {
+pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
-    Ok((loaded, resolve::audit(&settings)?))
+    let mut extras = Extras::default();
+    extras.audit = resolve::audit(&settings)?;
+    Ok((loaded, extras))
 }
 
 fn load_checked(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {

@@ -183,7 +183,7 @@ fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node.toml");
     std::fs::write(&path, format!("{}[audit]\ndir = 'audit'\n", MINIMAL.replace("/etc/msp", "."))).unwrap();
-    assert_eq!(Config::load_with_audit(&path).unwrap().1.unwrap().dir, folder.path().join("audit"));
+    assert_eq!(Config::load_with_extras(&path).unwrap().1.audit.unwrap().dir, folder.path().join("audit"));
     let error = Config::load_and_check(&path).unwrap_err().to_string();
     assert!(error.ends_with("audit.dir: is set, but this program keeps no audit log"), "{error}");
 }

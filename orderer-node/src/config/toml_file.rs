@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::audit::AuditSettings;
+use frontend_shim::extras::Extras;
 use frontend_shim::process::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use input_files::toml::TomlError;
 use input_files::unknown_key;
@@ -84,28 +84,28 @@ impl Config {
         Self::parse(&read(path)?, path)
     }
 
-    /// As [`Config::load`], for a node that is about to start without an audit log.
+    /// As [`Config::load`], for a node that is about to start without [`Extras`].
     ///
     /// # Errors
     /// Also a file that the node needs and cannot open, with the key that names it; and a section `[audit]`.
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
-        match Self::load_with_audit(path)? {
-            (config, None) => Ok(config),
-            (_, Some(_)) => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
+        match Self::load_with_extras(path)? {
+            (config, Extras { audit: None, .. }) => Ok(config),
+            _ => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
         }
     }
 
-    /// As [`Config::load_and_check`], and gives the section `[audit]` for [`crate::node::run_with_audit`].
+    /// As [`Config::load_and_check`], and gives the extras for [`crate::programs::node_with_extras`].
     ///
     /// # Errors
     /// As [`Config::load`], and a file that the node needs and cannot open.
-    pub fn load_with_audit(path: &Path) -> Result<(Resolved, Option<AuditSettings>), ConfigError> {
-        let (config, audit) = resolve(&read(path)?, path)?;
+    pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
+        let (config, extras) = resolve(&read(path)?, path)?;
         for file in needed_files(&config) {
             input_files::check_readable(file.path)
                 .map_err(|error| Place { path }.wrong(file.toml_key, format!("cannot read {error}")))?;
         }
-        Ok((config, audit))
+        Ok((config, extras))
     }
 
     /// Resolves the text of a file that is, or would be, at `path`.
@@ -121,10 +121,11 @@ fn read(path: &Path) -> Result<String, ConfigError> {
     input_files::read_text(path).map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })
 }
 
-fn resolve(text: &str, path: &Path) -> Result<(Resolved, Option<AuditSettings>), ConfigError> {
+fn resolve(text: &str, path: &Path) -> Result<(Resolved, Extras), ConfigError> {
     let mut written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
-    let audit = written.audit.take().map(|audit| audit.resolve(path));
-    Ok((written.resolve(path)?, audit))
+    let mut extras = Extras::default();
+    extras.audit = written.audit.take().map(|audit| audit.resolve(path));
+    Ok((written.resolve(path)?, extras))
 }
 
 /// What was written.

@@ -118,9 +118,9 @@ impl Mark {
     }
 
     fn of_consenter(self, consenter: &Consenter) -> &Certificate {
-        match (self, &consenter.identity) {
-            (Self::Identity, Some(identity)) => &identity.certificate,
-            _ => &consenter.server_tls_cert,
+        match self {
+            Self::Identity => consenter.pinned_certificate(),
+            Self::ServerTls => &consenter.server_tls_cert,
         }
     }
 

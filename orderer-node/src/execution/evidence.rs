@@ -1,13 +1,12 @@
 //! Writes the double votes that a replica finds into the folder `evidence` (docs/audit.md#evidence-of-misbehaviour).
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use block_store::evidence::Evidence;
 use block_store::group::OrderingGroup;
 use mod_smart::certificate::VoteKind;
+use replica_host::disk::{DirDisk, Disk as _, DiskError};
 use replica_host::double_vote::{DOUBLE_VOTES_MAX, DoubleVote, Subject};
 use tokio::sync::watch;
 
@@ -43,24 +42,20 @@ pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::R
 }
 
 /// The new file. `None` if an earlier run has written it, or as many as are kept with this prefix.
-fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> io::Result<Option<PathBuf>> {
+fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> Result<Option<PathBuf>, DiskError> {
     let name = match subject {
         Subject::Round(VoteKind::Write, instance, epoch) => format!("write-{}-{}", instance.0, epoch.0),
         Subject::Round(VoteKind::Accept, instance, epoch) => format!("accept-{}-{}", instance.0, epoch.0),
         Subject::Checkpoint(instance) => format!("checkpoint-{}", instance.0),
     };
-    let (path, temporary) = (dir.join(format!("{prefix}{name}.evidence")), dir.join(format!(".{prefix}new")));
-    fs::create_dir_all(dir)?;
-    let kept = fs::read_dir(dir)?.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
-    if kept.count() >= DOUBLE_VOTES_MAX || path.exists() {
+    // Each group writes here, under prefixes of its own.
+    let (disk, name) = (DirDisk::open_shared(dir)?, format!("{prefix}{name}.evidence"));
+    let kept = disk.list()?;
+    if kept.iter().filter(|kept| kept.starts_with(prefix)).count() >= DOUBLE_VOTES_MAX || kept.contains(&name) {
         return Ok(None);
     }
-    let mut file = File::create(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temporary, &path)?;
-    File::open(dir)?.sync_all()?;
-    Ok(Some(path))
+    disk.replace(&name, &format!(".{prefix}new"), content)?;
+    Ok(Some(dir.join(name)))
 }
 
 /// Beside the folder of the groups, which a restore deletes.
@@ -71,6 +66,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::fs;
+
     use mod_smart::InstanceId;
 
     use super::*;

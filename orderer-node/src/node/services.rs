@@ -78,9 +78,7 @@ pub(super) async fn administer(
         body_bytes_max: config.participation.max_request_body_size,
     };
     let (address, tls) = (admin.address.to_string(), http_tls(admin)?);
-    let audited = Some(administration.channels.clone());
-    let handle =
-        participation::serve_audited(&address, tls.as_ref(), settings, administration, audited, shutdown).await?;
+    let handle = participation::serve(&address, tls.as_ref(), settings, administration, shutdown).await?;
     tracing::info!(address = %handle.address(), is_enabled = settings.is_enabled, "serving the channel participation API");
     Ok(())
 }

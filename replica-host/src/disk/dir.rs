@@ -13,14 +13,14 @@ use nix::sys::uio::pwritev;
 
 use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES};
 
-/// A directory of the file system, held by this process alone.
+/// A directory of the file system.
 #[derive(Debug)]
 pub struct DirDisk {
     root: PathBuf,
     /// Kept open, so that a sync cannot fail for lack of file descriptors.
     folder: File,
     /// Locked as long as this lives: two processes with one journal would vote twice.
-    _lock: File,
+    _lock: Option<File>,
 }
 
 impl DirDisk {
@@ -29,12 +29,7 @@ impl DirDisk {
     /// # Errors
     /// It cannot be made or written, or another process holds it.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
-        let root = root.into();
-        let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
-        fs::create_dir_all(&root).map_err(fault("create", &root))?;
-        for parent in absent.iter().filter_map(|path| path.parent()) {
-            sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
-        }
+        let Self { root, folder, .. } = Self::open_shared(root)?;
         let path = root.join(LOCK_NAME);
         let lock =
             OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fault("open", &path))?;
@@ -45,8 +40,22 @@ impl DirDisk {
             )),
             TryLockError::Error(error) => fault("lock", &path)(error),
         })?;
+        Ok(Self { root, folder, _lock: Some(lock) })
+    }
+
+    /// The same without the lock, for writers that never use each other's names.
+    ///
+    /// # Errors
+    /// It cannot be made or read.
+    pub fn open_shared(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
+        let root = root.into();
+        let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
+        fs::create_dir_all(&root).map_err(fault("create", &root))?;
+        for parent in absent.iter().filter_map(|path| path.parent()) {
+            sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
+        }
         let folder = File::open(&root).map_err(fault("open", &root))?;
-        Ok(Self { root, folder, _lock: lock })
+        Ok(Self { root, folder, _lock: None })
     }
 
     /// Where the files are.

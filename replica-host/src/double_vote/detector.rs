@@ -3,21 +3,28 @@
 //! The core reports a double vote too, but only in an instance that is still open, and without the signatures. No
 //! decision depends on what is found here.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use mod_smart::ReplicaId;
+use mod_smart::quorum::REPLICAS_MAX;
 use tokio::sync::watch;
 
 use super::{Ballot, CHECKPOINT, DoubleVote};
 use crate::keys::VoteKeys;
 
 /// The recent votes of a group's members, and the contradictions among them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DoubleVotes {
-    /// Each vote takes the slot of its kind and instance from an older one. About 23 KiB for each member.
-    recent: Mutex<BTreeMap<ReplicaId, Vec<Option<Ballot>>>>,
+    /// Each vote takes the slot of its kind and instance from an older one. About 23 KiB for each member that votes.
+    /// Each has its own lock, because the votes of different members arrive at once and on different threads.
+    recent: [Mutex<Vec<Option<Ballot>>>; REPLICAS_MAX],
     found: watch::Sender<Vec<DoubleVote>>,
+}
+
+impl Default for DoubleVotes {
+    fn default() -> Self {
+        Self { recent: [const { Mutex::new(Vec::new()) }; REPLICAS_MAX], found: watch::Sender::default() }
+    }
 }
 
 impl DoubleVotes {
@@ -48,8 +55,8 @@ impl DoubleVotes {
 
     fn replace(&self, voter: ReplicaId, ballot: Ballot) -> Option<Ballot> {
         let (tag, instance) = ballot.subject.tag_and_instance();
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let slots = recent.entry(voter).or_insert_with(|| vec![None; INSTANCES * KINDS]);
+        let mut slots = self.recent.get(voter.index())?.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.resize(INSTANCES * KINDS, None);
         slots[(instance.0 % INSTANCES as u64) as usize * KINDS + usize::from(tag)].replace(ballot)
     }
 }

@@ -38,15 +38,15 @@ fn write_msp(dir: &Path) {
 
 /// Loads the example after a change to its text.
 fn load(from: &str, to: &str) -> Result<Settings, SettingsError> {
-    load_with_audit(from, to).map(|(settings, _)| settings)
+    load_with_extras(from, to).map(|(settings, _)| settings)
 }
 
-fn load_with_audit(from: &str, to: &str) -> Result<(Settings, Option<AuditSettings>), SettingsError> {
+fn load_with_extras(from: &str, to: &str) -> Result<(Settings, Extras), SettingsError> {
     let dir = folder();
     assert!(EXAMPLE.contains(from), "{from}");
     let text = EXAMPLE.replace("orderer1.example.com:7050", "127.0.0.1:7150").replace(from, to);
     std::fs::write(dir.path().join("frontend.toml"), text).unwrap();
-    Settings::load_with_audit(&dir.path().join("frontend.toml"))
+    Settings::load_with_extras(&dir.path().join("frontend.toml"))
 }
 
 fn error(from: &str, to: &str) -> String {
@@ -64,8 +64,10 @@ fn the_documented_example_is_understood() {
     assert!(settings.stage_times && !load("stage_times = true", "stage_times = false").unwrap().stage_times);
     let exact = load("stage_times_exact = false", "stage_times_exact = true").unwrap();
     assert!(!settings.stage_times_exact && exact.stage_times_exact);
-    let audit = load_with_audit("#[audit]\n#dir", "[audit]\ndir").unwrap().1.unwrap();
-    assert!(load_with_audit("", "").unwrap().1.is_none() && audit.dir.ends_with("audit") && audit.dir.is_absolute());
+    let audit = load_with_extras("#[audit]\n#dir", "[audit]\ndir").unwrap().1.audit.unwrap();
+    assert!(
+        load_with_extras("", "").unwrap().1.audit.is_none() && audit.dir.ends_with("audit") && audit.dir.is_absolute()
+    );
     assert!(matches!(
         &settings.listeners[..],
         [ListenerSettings::Tls { client_authorities: None, .. }, ListenerSettings::Unix(_)]

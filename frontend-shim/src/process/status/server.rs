@@ -15,6 +15,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
+use nix::unistd::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 
 use super::StatusReport;
@@ -35,11 +36,10 @@ impl PeerUser {
         Self(stream.peer_cred().ok().map(|credentials| credentials.uid()))
     }
 
-    /// Is it root, or the user that runs this process? Call it within a runtime.
+    /// Is it root, or the user that runs this process?
     #[must_use]
     pub fn is_owner_or_root(self) -> bool {
-        let is_own = |user| UnixStream::pair().is_ok_and(|(end, _)| Self::of(&end).0 == Some(user));
-        self.0.is_some_and(|user| user == 0 || is_own(user))
+        self.0.is_some_and(|user| user == 0 || user == geteuid().as_raw())
     }
 }
 

@@ -3,6 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use integration::site::wait_until;
+use replica_host::tls::identity::load_certificates;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
 use crate::fabric::release::{Fabric, Release};
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -47,7 +52,12 @@ async fn osnadmin_of_v2_5_joins_lists_and_removes() {
 }
 
 async fn osnadmin_does_what_it_can(fabric: &Fabric) {
-    let orderers = Orderers::start(true).await;
+    let mut orderers = Orderers::prepare_cutting(5, true).await;
+    for id in 1..=4 {
+        let dir = orderers.folder(id).join("audit");
+        orderers.set(id..=id, "ORDERER_BFT_AUDIT_DIR", dir.to_str().unwrap());
+    }
+    let orderers = orderers.started().await;
     let osnadmin = Osnadmin::new(&fabric.programs, &orderers);
     for id in [4, 2, 1, 3] {
         let said =
@@ -75,6 +85,28 @@ async fn osnadmin_does_what_it_can(fabric: &Fabric) {
     let said = osnadmin.run(3, &["remove", "--channelID", CHANNEL]);
     assert!(said.starts_with("Status: 204"), "{said}");
     assert!(osnadmin.run(3, &["list"]).contains("\"channels\": null"));
+
+    assert_audited(&orderers, 1, &["join 201", "list 200", "list 200"]).await;
+    assert_audited(&orderers, 3, &["join 201", "remove 204", "list 200"]).await;
+    if fabric.release == Release::V3 {
+        assert_audited(&orderers, 2, &["join 201", "fetch 200", "update 201"]).await;
+    }
+}
+
+/// The node's audit log has these actions and answers in this order, each with the certificate that the tool showed.
+async fn assert_audited(orderers: &Orderers, id: u16, expected: &[&str]) {
+    let shown = load_certificates(&orderers.keys.orderer(id.into()).join("tls/server.crt")).unwrap();
+    let shown = hex::encode(Sha256::digest(&shown[0]));
+    let log = || std::fs::read_to_string(orderers.folder(id).join("audit/administrators.log")).unwrap();
+    let is_complete = async || {
+        let entries: Vec<Value> = log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        let of_tool =
+            entries.iter().filter(|it| it["way"] == "osnadmin" && it["caller"]["certificate"]["sha256"] == *shown);
+        let mut calls = of_tool.map(|it| format!("{} {}", it["action"], it["answer"]["status"]).replace('"', ""));
+        // The test's own requests stand between them.
+        Ok(expected.iter().all(|expected| calls.any(|call| call == *expected)))
+    };
+    assert!(wait_until("the audit entries", is_complete).await.is_ok(), "node {id} lacks {expected:?}:\n{}", log());
 }
 
 const OSNADMIN: &str = "osnadmin over the participation API";

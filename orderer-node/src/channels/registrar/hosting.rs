@@ -460,10 +460,7 @@ fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
 const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {
-    let key = |consenter: &fabric_channel::Consenter| match &consenter.identity {
-        Some(identity) => identity.certificate.public_key().clone(),
-        None => consenter.server_tls_cert.public_key().clone(),
-    };
+    let key = |consenter: &fabric_channel::Consenter| consenter.pinned_certificate().public_key().clone();
     let pins = ordering.consenters().iter().map(key).collect();
     let authorities = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id())).cloned();
     NodeKeyring::new(ordering.id(), pins, authorities.collect())

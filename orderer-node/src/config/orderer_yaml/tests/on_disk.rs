@@ -57,7 +57,7 @@ fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
     let error = machine.load(&[roots, dir]).unwrap_err().to_string();
     assert!(error.ends_with("BFT.Audit.Dir is set, but this program keeps no audit log"), "{error}");
     let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, dir]);
-    let (_, audit) = load_with_audit(&variables, machine.0.path()).unwrap();
+    let audit = load_with_extras(&variables, machine.0.path()).unwrap().1.audit;
     assert_eq!(audit.unwrap().dir, Path::new("/audit"));
 }
 

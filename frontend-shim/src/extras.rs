@@ -1,0 +1,34 @@
+//! The settings that a node and a standalone frontend take beside their main ones.
+//!
+//! Programs build the main settings by literals, so those structs can get no new field. [`Extras`] can.
+
+use std::io;
+
+use crate::audit::{AuditGuard, AuditLog, AuditSettings};
+
+/// What a process does besides ordering. By default, nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extras {
+    /// Where it keeps an audit log.
+    pub audit: Option<AuditSettings>,
+}
+
+/// The running extras, as the parts of the process use them.
+#[derive(Debug, Default)]
+pub(crate) struct Recorders {
+    pub(crate) audit: Option<AuditLog>,
+}
+
+/// Ends the extras when it is dropped. That blocks the thread for a moment, while their last records leave.
+#[derive(Debug)]
+pub struct ExtrasGuard {
+    _audit: Option<AuditGuard>,
+}
+
+impl Extras {
+    pub(crate) fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
+        let (audit, _audit) = self.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
+        Ok((Recorders { audit }, ExtrasGuard { _audit }))
+    }
+}
