@@ -195,8 +195,8 @@ BFT:
     # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).
     LedgerMiBMax: 0
 
-    # The next six settings must be equal on all nodes and standalone frontends of a group. They cannot be changed
-    # once a channel is joined (docs/configuration.md#shared-settings).
+    # The next six settings must be equal on all nodes and standalone frontends of a group. A channel can name
+    # its own, and only those can change once it is joined (docs/configuration.md#shared-settings).
     #
     # byzantine: up to f nodes may be malicious. crash: nodes may only stop; one malicious node can break the group.
     FaultModel: byzantine

@@ -1,6 +1,6 @@
 //! Reads from a ledger's config blocks which group ordered which blocks.
 //!
-//! A config block that names other consenters is the last block of the old group. The group of the new consenters
+//! A config block that names other consenters or group marks is the last block of the old group. The group of the new consenters
 //! continues after it (docs/internals/membership.md#succession). The chain alone shows how often and where that
 //! happened.
 
@@ -79,8 +79,17 @@ pub fn span_of(consenter_spans: &[ConsenterSpan], number: u64) -> Option<&Consen
     consenter_spans.iter().rev().find(|span| span.founded_at.number < number).or_else(|| consenter_spans.first())
 }
 
+/// The number of the config block that named the settings of the last of these spans, if it names any.
+#[must_use]
+pub fn settings_named_in<'a>(spans: impl DoubleEndedIterator<Item = &'a ConsenterSpan>) -> Option<u64> {
+    let mut spans = spans.rev().peekable();
+    let named = spans.peek().copied()?.config.named_settings()?;
+    let first = spans.take_while(|span| span.config.named_settings() == Some(named)).last()?;
+    Some(first.founded_at.number)
+}
+
 impl ConsenterSpan {
-    /// The group that its consenters form under these settings.
+    /// The group that its consenters form under the settings that it names, or else under these.
     ///
     /// # Errors
     /// The consenters cannot form a group.

@@ -4,17 +4,17 @@
 //! consenters share one group, and a renewed certificate, host or port changes nothing. The incarnation counts how
 //! often the chain has moved to other consenters ([`crate::consenter_history`]): a channel that returns to an earlier
 //! set gets a new group. Shared settings ([`replica_host::settings`]) are hashed too, unless they are the plain ones of
-//! groups that predate settings. Nodes and frontends compute the id with the same function.
+//! groups that predate settings, and so are the configuration's group marks. Nodes and frontends compute the id with the same function.
 
 pub mod policy;
 
-use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use fabric_channel::{Certificate, ChannelConfig, Consenter, NamedSettings};
 use mod_smart::codec::Writer;
 use mod_smart::quorum::ViewError;
-use mod_smart::{GroupId, ReplicaId, View, Voters};
+use mod_smart::{GroupId, ReplicaId, View};
 use replica_host::net::directory::{Contact, Members};
 use replica_host::settings::handshake::HandshakeParameters;
-use replica_host::settings::{FaultModel, GroupSettings, Misfit, PLAIN, Settled};
+use replica_host::settings::{GroupSettings, Misfit, PLAIN, Settled};
 use replica_host::tls::Spki;
 use sha2::{Digest as _, Sha256};
 
@@ -25,6 +25,7 @@ pub struct OrderingGroup {
     moves: u64,
     consenters: Vec<Consenter>,
     marks: Vec<String>,
+    named: Option<NamedSettings>,
     /// The id of the group that the same consenters are under plain settings.
     plain_id: GroupId,
     /// The settings in force.
@@ -52,7 +53,8 @@ pub fn ordering_group(config: &ChannelConfig) -> Result<OrderingGroup, GroupErro
     ordering_group_after(config, FIRST_INCARNATION, &GroupSettings::default())
 }
 
-/// The group that orders a channel with this configuration and these settings after `moves` changes of consenters.
+/// The group that orders a channel with this configuration after `moves` moves. `settings` are those of this process,
+/// and count only if the configuration names none.
 ///
 /// # Errors
 /// The consenters cannot form a group.
@@ -68,31 +70,16 @@ pub fn ordering_group_after(
         }
     }
     let ids: Vec<u32> = consenters.iter().map(|consenter| consenter.id).collect();
-    let settled = settings.settle(&ids);
+    let named = config.named_settings().cloned();
+    let settled = named.as_ref().map_or(settings, NamedSettings::group).settle(&ids);
     let marks = marks_of(config);
-    let view = view(group_id(&consenters, &marks, moves, &settled.in_force), &ids, &settled.in_force)?;
+    let view = settled.in_force.view(group_id(&consenters, &marks, moves, &settled.in_force), &ids)?;
     let plain_id = group_id(&consenters, &marks, moves, &PLAIN);
-    Ok(OrderingGroup { view, moves, consenters, marks, plain_id, settled, configured: settings.clone() })
+    Ok(OrderingGroup { view, moves, consenters, marks, named, plain_id, settled, configured: settings.clone() })
 }
 
 pub(crate) fn marks_of(config: &ChannelConfig) -> Vec<String> {
     config.orderer_capabilities().group_marks().map(str::to_owned).collect()
-}
-
-fn view(group: GroupId, ids: &[u32], settings: &GroupSettings) -> Result<View, ViewError> {
-    let is_heavy = |id: &u32| settings.heavy().contains(id);
-    let heavy: Voters =
-        (0..).map(ReplicaId).zip(ids).filter(|(_, id)| is_heavy(id)).map(|(replica, _)| replica).collect();
-    let (n, faults, delta) = (ids.len(), settings.weighted_faults(), settings.delta());
-    let view = match (settings.fault_model(), heavy.is_empty()) {
-        (FaultModel::Byzantine, true) => View::flat(group, n),
-        (FaultModel::Byzantine, false) => View::weighted(group, faults, delta, heavy),
-        (FaultModel::Crash, true) => View::crash_only(group, n),
-        (FaultModel::Crash, false) => View::crash_only_weighted(group, faults, delta, heavy),
-    };
-    let position = |leader: &u32| ids.iter().position(|id| id == leader);
-    let leaders: Vec<_> = settings.leaders().iter().filter_map(position).map(|at| ReplicaId(at as u16)).collect();
-    view?.with_leaders(&leaders)
 }
 
 impl OrderingGroup {
@@ -118,6 +105,18 @@ impl OrderingGroup {
     #[must_use]
     pub const fn settings(&self) -> &GroupSettings {
         &self.settled.in_force
+    }
+
+    /// The settings as the configurations of its channels name them, if they do.
+    #[must_use]
+    pub const fn named_settings(&self) -> Option<&NamedSettings> {
+        self.named.as_ref()
+    }
+
+    /// Whether the configurations of its channels have group marks.
+    #[must_use]
+    pub fn has_marks(&self) -> bool {
+        !self.marks.is_empty()
     }
 
     /// Why the weights that were configured are not in force here, if they are not.

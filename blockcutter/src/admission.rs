@@ -29,7 +29,7 @@ use crate::config_block::{ConfigBlock, ConfigBlockReject};
 #[allow(deprecated)]
 pub use crate::deprecated::judge;
 use crate::level::{Level, Members};
-use crate::opening::Opening;
+use crate::opening::{Marks, Opening};
 
 /// The configurations in force, by channel.
 pub type Configurations = BTreeMap<ChannelId, Arc<ChannelConfig>>;
@@ -49,7 +49,7 @@ pub enum Verification {
 /// # Errors
 /// The first defect of the body.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(body, origin, None).map(|_| ())
+    read(body, origin, None, Marks::Any).map(|_| ())
 }
 
 /// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
@@ -59,6 +59,7 @@ pub struct Rules {
     /// The last config sequence of each channel that has moved and left only a tombstone.
     pub(crate) moved: BTreeMap<ChannelId, u64>,
     pub(crate) level: Level,
+    pub(crate) marks: Marks,
 }
 
 impl Rules {
@@ -92,10 +93,10 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<(), Objection> {
-        let mut parts = read(body, origin, members)?;
+        let mut parts = read(body, origin, members, self.marks)?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
-        validate_parts(parts, &self.configurations, verification)
+        validate_parts(parts, (&self.configurations, self.level), verification)
     }
 }
 
@@ -116,12 +117,12 @@ pub fn validate(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    validate_parts(read(body, origin, None)?, configurations, verification)
+    validate_parts(read(body, origin, None, Marks::Any)?, (configurations, Level::FIRST), verification)
 }
 
 fn validate_parts(
     parts: Vec<Part>,
-    configurations: &Configurations,
+    (configurations, level): (&Configurations, Level),
     verification: Verification,
 ) -> Result<(), Objection> {
     for (channel, sequence, what) in parts {
@@ -132,9 +133,10 @@ fn validate_parts(
         }
         let permitted = match &what {
             Ordered::Envelopes(envelopes) => first_not_permitted(config, envelopes, verification),
-            Ordered::Config(envelope) => {
-                config_transaction::verify(config, envelope).err().map(|reject| (0, reject.into()))
-            }
+            Ordered::Config(envelope) => match config_transaction::verify(config, envelope) {
+                Ok(next) => (!level.allows(config, &next)).then_some((0, EnvelopeReject::FirstMark)),
+                Err(reject) => Some((0, reject.into())),
+            },
         };
         if let Some((index, reject)) = permitted {
             return Err(Objection::NotPermitted { channel, index, reject });
@@ -234,6 +236,9 @@ pub enum EnvelopeReject {
     /// The CONFIG envelope does not yield the next configuration.
     #[error(transparent)]
     Config(#[from] Box<ConfigTransactionReject>),
+    /// The CONFIG envelope brings the channel its first group mark, and the group's level is too low for that.
+    #[error("the first group mark of a channel needs level {}", Level::GROUP_MARKS)]
+    FirstMark,
 }
 
 impl From<ConfigTransactionReject> for EnvelopeReject {
@@ -302,12 +307,17 @@ enum Ordered {
 /// A command's channel, config sequence and content.
 type Part = (ChannelId, u64, Ordered);
 
-fn read(body: &Bytes, origin: Client, members: Option<&Members>) -> Result<Vec<Part>, CommandReject> {
+fn read(body: &Bytes, origin: Client, members: Option<&Members>, marks: Marks) -> Result<Vec<Part>, CommandReject> {
     let commands = command::decode(body.clone())?;
-    commands.into_iter().filter_map(|command| read_command(command, origin, members).transpose()).collect()
+    commands.into_iter().filter_map(|command| read_command(command, origin, members, marks).transpose()).collect()
 }
 
-fn read_command(command: Command, origin: Client, members: Option<&Members>) -> Result<Option<Part>, CommandReject> {
+fn read_command(
+    command: Command,
+    origin: Client,
+    members: Option<&Members>,
+    marks: Marks,
+) -> Result<Option<Part>, CommandReject> {
     match (command, origin) {
         (Command::Envelopes { channel, sequence, envelopes }, _) => {
             let envelopes = read_envelopes(&channel, envelopes)?;
@@ -324,11 +334,13 @@ fn read_command(command: Command, origin: Client, members: Option<&Members>) -> 
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
         }
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => ConfigBlock::genesis(&channel, genesis)
-            .map(|_| None)
+            .and_then(|block| marks.admit(&block.config))
+            .map(|()| None)
             .map_err(|reject| CommandReject::Genesis { channel, reject: Box::new(reject) }),
         (Command::TakeUpChannel { channel, config_block, tip, ordered }, Client::Replica(_)) => {
             Opening::at_tip(&channel, config_block, tip, ordered)
-                .map(|_| None)
+                .and_then(|opening| marks.admit(opening.config()))
+                .map(|()| None)
                 .map_err(|reject| CommandReject::Genesis { channel, reject: Box::new(reject) })
         }
     }

@@ -22,6 +22,7 @@ use mod_smart::{InstanceId, ReplicaId, View, Voters};
 use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
+use crate::level::Level;
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::{CutBlock, SkipReason};
 pub use crate::tip::Tip;
@@ -196,13 +197,24 @@ impl Chain {
 
     /// Executes a CONFIG envelope that updates this config sequence. The configuration is always recomputed from the
     /// update, because a wrong one would stop every peer. The open cut is closed and the envelope becomes a block of
-    /// its own. The new batch size and timeout apply after that block.
+    /// its own. The new batch size and timeout apply after that block. The rules are those of level 1.
     ///
     /// # Errors
     /// The envelope is a duplicate or does not yield the channel's next configuration, or the channel has moved. The
     /// chain is then unchanged.
     pub fn on_config(
         &mut self,
+        at: InstanceId,
+        envelope: &Envelope,
+        sequence: u64,
+    ) -> Result<Vec<CutBlock>, SkipReason> {
+        self.on_config_at(Level::FIRST, at, envelope, sequence)
+    }
+
+    /// Like [`Self::on_config`], at any level.
+    pub(crate) fn on_config_at(
+        &mut self,
+        level: Level,
         at: InstanceId,
         envelope: &Envelope,
         sequence: u64,
@@ -218,6 +230,9 @@ impl Chain {
             return Err(SkipReason::OtherSequence { current, found: sequence });
         }
         let config = self.next_config(envelope)?;
+        if !level.allows(&self.config, &config) {
+            return Err(EnvelopeReject::FirstMark.into());
+        }
         self.remember(envelope.digest())?;
         let cuts = self.cutter.on_config(Bytes::copy_from_slice(envelope.bytes()));
         let mut blocks = self.chain_all(at, cuts);

@@ -71,6 +71,9 @@ pub enum ConfigBlockReject {
     /// The header does not belong to the data.
     #[error("the data hash in the header is not that of the data")]
     DataHash,
+    /// The block has group marks, and the group that is asked to open it has none.
+    #[error("the block has group marks, so it belongs to another ordering group")]
+    GroupMarks,
 }
 
 impl ConfigBlock {

@@ -10,9 +10,10 @@
 //! | 1 | those of the first release | 2 |
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 //! | 3 | those of level 2, with a compact state and journal | 4 |
+//! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
 
 use bytes::Bytes;
-use fabric_channel::PublicKey;
+use fabric_channel::{ChannelConfig, PublicKey, group_marks};
 use mod_smart::{GroupId, ReplicaId, View};
 
 /// A version of the rules. A group's level never decreases.
@@ -26,8 +27,17 @@ impl Level {
     pub const FORGETTING: Self = Self(2);
     /// From this level on the state and the journal have compact formats.
     pub const COMPACT: Self = Self(3);
+    /// From this level on an update may bring a channel its first group mark.
+    pub const GROUP_MARKS: Self = Self(4);
     /// The highest level that this release can execute.
-    pub const HIGHEST: Self = Self::COMPACT;
+    pub const HIGHEST: Self = Self::GROUP_MARKS;
+
+    /// Whether a group of this level orders the update that leads from `current` to `next`. Earlier releases refuse
+    /// every group mark, so none of them orders a channel that has one already.
+    #[must_use]
+    pub fn allows(self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
+        self >= Self::GROUP_MARKS || !group_marks::is_first(current, next)
+    }
 
     /// The highest known level that `f + 1` members report or exceed, so that one of them is correct.
     pub fn vouched(view: &View, said: impl Fn(ReplicaId) -> Self) -> Self {

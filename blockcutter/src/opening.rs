@@ -6,6 +6,7 @@
 //! group.
 
 use bytes::Bytes;
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use sha2::{Digest as _, Sha256};
 
@@ -29,6 +30,21 @@ pub(crate) struct Opening {
     block: ConfigBlock,
     /// None for the beginning of a chain.
     at_tip: Option<(Tip, OrderedDigests)>,
+}
+
+/// The group marks that a channel may have when it opens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Marks {
+    #[default]
+    Any,
+    /// The group's id has none, so a member may run a release that cannot read them.
+    None,
+}
+
+impl Marks {
+    pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
+        if self == Self::None && config.has_group_marks() { Err(ConfigBlockReject::GroupMarks) } else { Ok(()) }
+    }
 }
 
 impl Way {
@@ -85,6 +101,10 @@ impl Opening {
             }
         }
         Ok(Self { block, at_tip: Some((tip, digests)) })
+    }
+
+    pub(crate) fn config(&self) -> &ChannelConfig {
+        &self.block.config
     }
 
     /// The block after which the group orders the channel.

@@ -21,7 +21,7 @@ use crate::chain::{Chain, OpenCut};
 use crate::command::{self, Command};
 use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
-use crate::opening::{Opening, Way};
+use crate::opening::{Marks, Opening, Way};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::EnvelopeDigest;
 use crate::ordering::forgetting::Tombstone;
@@ -36,6 +36,8 @@ pub struct Ordering {
     pub(crate) opening_votes: OpeningVotes,
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
+    /// Fixed with the group, like the view, and so not in snapshots.
+    pub(crate) marks: Marks,
 }
 
 /// The part of a chain that one group has ordered.
@@ -62,7 +64,15 @@ impl Ordering {
             opening_votes: OpeningVotes::default(),
             level: Level::FIRST,
             tombstones: BTreeMap::new(),
+            marks: Marks::Any,
         }
+    }
+
+    /// The same for a group whose id has no group mark. It opens no channel that has one: a member of an earlier
+    /// release would skip such a vote, and a faulty member could make the states differ by casting it.
+    #[must_use]
+    pub fn without_marks(view: View) -> Self {
+        Self { marks: Marks::None, ..Self::new(view) }
     }
 
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
@@ -120,7 +130,7 @@ impl Ordering {
     #[must_use]
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
-        Rules { configurations: Arc::new(self.configurations()), moved, level: self.level }
+        Rules { configurations: Arc::new(self.configurations()), moved, level: self.level, marks: self.marks }
     }
 
     /// The part of the chain that this group ordered, for a channel that is open or has moved.
@@ -255,7 +265,7 @@ impl Ordering {
             return self.skip_without_chain(channel, SkipReason::Moved, out);
         };
         let admitted = admit_config(&channel, envelope).map_err(SkipReason::from);
-        match admitted.and_then(|envelope| chain.on_config(at, &envelope, sequence)) {
+        match admitted.and_then(|envelope| chain.on_config_at(self.level, at, &envelope, sequence)) {
             Ok(blocks) => {
                 out.extend(blocks.into_iter().map(Output::Block));
                 out.push(Output::Configured { channel: channel.clone(), config: Arc::clone(chain.config()) });
@@ -313,6 +323,7 @@ impl Ordering {
             return Ok(None);
         }
         let opening = way.read(channel)?;
+        self.marks.admit(opening.config())?;
         if let Some(stretch) = self.stretch(channel) {
             let is_same = stretch.opened_at == opening.tip();
             return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });

@@ -121,7 +121,7 @@ impl Ordering {
         if reader.array()? != self.view.group().0 {
             return Err(RestoreError::OtherGroup);
         }
-        let mut ordering = Self { level, ..Self::new(self.view.clone()) };
+        let mut ordering = Self { level, marks: self.marks, ..Self::new(self.view.clone()) };
         let mut lasting = Lasting::split_off(&mut reader, level)?;
         let forgets = level >= Level::FORGETTING;
         for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {

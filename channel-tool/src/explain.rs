@@ -6,11 +6,12 @@
 
 mod authorisation;
 mod changes;
+mod marks;
 mod stale;
 
 use anyhow::Context as _;
 use fabric_channel::authoring::{Outcome, SignedUpdate};
-use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, bft_quorum, consenter_set, filters};
+use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, consenter_set, filters};
 use fabric_proto::Envelope;
 
 use crate::arguments::ExplainArgs;
@@ -19,6 +20,7 @@ use crate::display::line;
 use crate::{files, time};
 pub(crate) use authorisation::{Signers, describe_authorisation};
 pub(crate) use changes::describe_changes;
+pub(crate) use marks::check_marks;
 
 /// Explains an update; fails if it would be refused.
 pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Result<()> {
@@ -39,7 +41,8 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     let outcome = Outcome::of(&current, &envelope, expiry).context("would be refused whoever signs it")?;
     describe_changes(current.tree(), outcome.tree(), report);
     describe_authorisation(&current, outcome.changed(), &signers, report);
-    outcome.config().map_err(Clone::clone).context("would be refused whoever signs it")?;
+    let next = outcome.config().map_err(Clone::clone).context("would be refused whoever signs it")?;
+    check_marks(&current, next, report).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;
     check_consenters(&current, &next, report);
@@ -59,7 +62,7 @@ pub(crate) fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &
         Err(why) => line!(report, "note: orderers of Fabric take this; ordering nodes of this service do not: {why}"),
         Ok(()) => {
             let kept = consenter_set::kept(&current, next).len();
-            let (new, quorum) = (next.consenters().len() - kept, bft_quorum(next.consenters().len()));
+            let (new, quorum) = (next.consenters().len() - kept, marks::founders(next));
             line!(
                 report,
                 "note: the channel moves to an ordering group of {} consenters, {kept} of them as before; it goes on as soon \

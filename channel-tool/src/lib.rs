@@ -26,6 +26,7 @@ mod update;
 mod verify;
 
 pub use failure::{Usage, describe, exit_code};
+pub use update::write_update;
 
 use arguments::{Arguments, Command};
 

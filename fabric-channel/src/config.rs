@@ -14,5 +14,6 @@ pub(crate) mod content;
 pub mod go_duration;
 pub(crate) mod group_values;
 pub(crate) mod membership;
+pub(crate) mod named_settings;
 pub(crate) mod names;
 pub(crate) mod orderer_group;

@@ -83,6 +83,7 @@ pub use config::channel_config::{ChannelConfig, ConfigError, ConsensusState, Con
 pub use config::consenter::{Consenter, ConsenterIdentity, ConsentersError};
 pub use config::content::ConfigContent;
 pub use config::membership::Member;
+pub use config::named_settings::{NamedSettings, SettingsMarkError};
 pub use config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
 pub use config::{config_tree, go_duration};
 pub use genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
@@ -110,7 +111,7 @@ pub use update::config_change::{self, ConfigChange};
 pub use update::maintenance::MaintenanceError;
 pub use update::raft_rules::{ExpiryCheck, RaftMetadataError};
 pub use update::transition::TransitionError;
-pub use update::{config_transaction, consenter_set};
+pub use update::{config_transaction, consenter_set, group_marks};
 pub use x509::certificate::Certificate;
 pub use x509::crl::CrlError;
 pub use x509::error::CertificateError;

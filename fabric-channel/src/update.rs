@@ -27,6 +27,7 @@ pub mod config_transaction;
 pub mod consenter_set;
 mod element;
 mod error;
+pub mod group_marks;
 pub(crate) mod maintenance;
 pub(crate) mod raft_rules;
 mod reading;

@@ -10,6 +10,7 @@ mod governed;
 mod level;
 mod outage;
 pub mod room;
+pub mod settings;
 pub mod traffic;
 mod trust;
 
@@ -17,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io, thread};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, LedgerError};
 use block_store::tentative_blocks::TentativeBlocks;
 use fabric_channel::ChannelConfig;
@@ -31,6 +33,7 @@ use self::governed::Governed;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
 use self::outage::Outages;
+use self::settings::{ChannelSettings, FileSettings};
 use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
@@ -87,6 +90,7 @@ pub struct Channel {
     outages: Outages,
     governed: Governed,
     level: ChannelLevel,
+    settings: ArcSwapOption<ChannelSettings>,
     tentative: TentativeBlocks,
     traffic: ChannelTraffic,
     /// Shared with the registry.
@@ -193,6 +197,7 @@ impl Channels {
             outages: Outages::default(),
             governed: Governed::default(),
             level: ChannelLevel::default(),
+            settings: ArcSwapOption::empty(),
             tentative: TentativeBlocks::default(),
             traffic: ChannelTraffic::default(),
             revision: self.registry.revision.clone(),
@@ -288,6 +293,22 @@ impl Channels {
 }
 
 impl Channel {
+    /// The shared settings in force, once the channel has come to a group.
+    #[must_use]
+    pub fn settings(&self) -> Option<Arc<ChannelSettings>> {
+        self.settings.load_full()
+    }
+
+    /// Notes the settings of the group that the channel has come to. `named_in` is the config block that named them.
+    pub fn note_settings(&self, group: &OrderingGroup, named_in: Option<u64>, file: FileSettings<'_>) {
+        let settings = Arc::new(ChannelSettings::new(self.id.to_string(), group, named_in, file));
+        let before = self.settings.swap(Some(Arc::clone(&settings)));
+        if named_in.is_some() && before.as_ref() != Some(&settings) {
+            let advice = settings.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
+            info!("channel {}: {settings}{advice}", self.id);
+        }
+    }
+
     /// Whether envelopes are taken in this process.
     #[must_use]
     pub const fn room(&self) -> &Room {

@@ -33,6 +33,7 @@ pub mod request;
 pub mod seal;
 pub mod selection;
 pub mod sessions;
+pub mod settings;
 pub mod synchronization;
 
 pub use action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients, Statement, Tentative};

@@ -11,7 +11,7 @@ use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::logging::names::TARGETS;
-use orderer_node::operations::{FixedLogSpec, prune, status};
+use orderer_node::operations::{FixedLogSpec, prune, settings, status};
 use orderer_node::{dev, error_text, programs};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
@@ -48,6 +48,8 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Show the shared settings of the channels, or propose others.
+    Settings(Box<settings::SettingsArgs>),
     /// Let the node that leads give the lead to another one.
     HandOver {
         /// The consenter that is to lead, by its id.
@@ -82,6 +84,7 @@ fn main() -> ExitCode {
         }
         Command::Node { config } => run_node(&config),
         Command::Status { socket, json } => run(show_status(socket, json)),
+        Command::Settings(arguments) => run(settings(*arguments)),
         Command::HandOver { to, socket } => run(hand_over(to, socket)),
         Command::Prune { channel, below, archive, socket } => run(prune(channel, below, archive, socket)),
     };
@@ -104,6 +107,13 @@ fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work)
+}
+
+async fn settings(arguments: settings::SettingsArgs) -> anyhow::Result<()> {
+    let mut report = String::new();
+    let ended = settings::run(arguments, &mut report).await;
+    print!("{report}");
+    ended
 }
 
 async fn hand_over(to: u32, socket: PathBuf) -> anyhow::Result<()> {

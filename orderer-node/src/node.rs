@@ -232,6 +232,7 @@ impl Node {
             let socket = bind_unix(path)?;
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone()));
+            let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = audit::http::commands(others, self.channels.audit().cloned());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
         }

@@ -17,6 +17,7 @@ mod page;
 pub mod prune;
 mod report;
 mod routes;
+pub mod settings;
 mod snapshot;
 mod statsd;
 pub mod status;

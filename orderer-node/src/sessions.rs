@@ -132,7 +132,7 @@ where
 /// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
 /// no other group from ending.
 pub(crate) async fn serve_among<IO>(
-    hosts: impl FnOnce(GroupId) -> Vec<Arc<SessionHost>>,
+    hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
     io: IO,
     caller: Caller,
 ) -> Result<(), SessionEnd>
@@ -152,7 +152,9 @@ where
         }
         _ => return Err(SessionEnd::NoHello),
     };
-    let hosts = hosts(hello.group);
+    // A frontend with other settings knows another id. Only the group itself can tell it how to follow.
+    let is_running = hosts(hello.group).iter().any(|host| host.view.group() == hello.group);
+    let hosts = hosts(if is_running { hello.group } else { hello.terms.members });
     let of_members = || hosts.iter().find(|host| host.parameters.members == hello.terms.members);
     let named = hosts.iter().find(|host| host.view.group() == hello.group).or_else(of_members).or(hosts.first());
     let Some(host) = named.cloned() else { return Err(SessionEnd::NoHello) };

@@ -18,6 +18,7 @@ pub mod frame;
 mod gossip;
 mod inbound;
 mod limits;
+mod round_trips;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -203,6 +204,12 @@ impl MeshHandle {
     #[must_use]
     pub fn counters(&self) -> Vec<PeerCounters> {
         self.shared.counters()
+    }
+
+    /// The shortest round trip to this peer in about the last minute; none while there is no link to it.
+    #[must_use]
+    pub fn round_trip(&self, peer: ReplicaId) -> Option<std::time::Duration> {
+        self.shared.peers.get(&peer)?.meter.round_trips().shortest()
     }
 
     /// Gives [`Self::counters`] at each call, without keeping the mesh alive.

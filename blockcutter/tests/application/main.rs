@@ -5,6 +5,7 @@ mod admission;
 mod ahead;
 mod configuration;
 mod corpus;
+mod group_marks;
 mod hand_over;
 #[allow(dead_code, reason = "only requests are sealed here")]
 #[path = "../../../mod-smart/tests/kit/keys.rs"]

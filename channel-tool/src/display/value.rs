@@ -1,6 +1,7 @@
 //! The values of a configuration, one or several lines each.
 
 use bytes::Bytes;
+use fabric_channel::NamedSettings;
 use fabric_proto::common::{
     BlockDataHashingStructure, Capabilities, Consortium, HashingAlgorithm, OrdererAddresses, Orderers,
 };
@@ -25,9 +26,7 @@ pub(crate) fn value_lines(key: &str, bytes: &Bytes) -> Vec<String> {
             decode(bytes, |message: OrdererAddresses| vec![message.addresses.join(", ")])
         }
         "Consortium" => decode(bytes, |message: Consortium| vec![message.name]),
-        "Capabilities" => {
-            decode(bytes, |message: Capabilities| vec![message.capabilities.into_keys().collect::<Vec<_>>().join(", ")])
-        }
+        "Capabilities" => decode(bytes, capabilities),
         "Orderers" => decode(bytes, |message: Orderers| mapping(&message)),
         "ConsensusType" => decode(bytes, |message: ConsensusType| consensus_type(&message)),
         "BatchSize" => decode(bytes, |message: BatchSize| {
@@ -58,6 +57,21 @@ pub(crate) fn value_lines(key: &str, bytes: &Bytes) -> Vec<String> {
 
 fn decode<M: Message + Default>(bytes: &Bytes, to_lines: impl FnOnce(M) -> Vec<String>) -> Option<Vec<String>> {
     M::decode(bytes.clone()).ok().map(to_lines)
+}
+
+/// A mark of settings gets a line for each, so that a difference shows the ones that change.
+fn capabilities(message: Capabilities) -> Vec<String> {
+    let (mut names, mut settings) = (Vec::new(), Vec::new());
+    for name in message.capabilities.into_keys() {
+        match NamedSettings::from_mark(&name) {
+            Ok(named) => {
+                settings.extend(named.group().lines());
+                settings.push(format!("checkpoint_interval = {}", named.checkpoint_interval()));
+            }
+            Err(_) => names.push(name),
+        }
+    }
+    [names.join(", ")].into_iter().chain(settings.iter().map(|line| format!("shared setting {line}"))).collect()
 }
 
 fn mapping(message: &Orderers) -> Vec<String> {

@@ -12,6 +12,7 @@ use std::num::NonZeroU32;
 
 use fabric_proto::common::Capabilities as CapabilitiesMessage;
 
+use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::msp::version::MspVersion;
 
 const MARK_PREFIX: &str = "MOD_SMART_";
@@ -90,12 +91,24 @@ impl OrdererCapabilities {
         self.0.iter().map(String::as_str)
     }
 
-    /// The first capability that this service does not support.
+    /// The first capability that this service does not support. Marks of settings are left to [`Self::settings`].
     #[must_use]
     pub fn unknown(&self) -> Option<&str> {
         let incarnation = self.incarnation().map(Self::incarnation_mark);
-        let known = ["V1_1", "V1_4_2", "V2_0"].into_iter().chain(incarnation.as_deref());
-        first_unknown(&self.0, &known.collect::<Vec<_>>())
+        let known: Vec<_> = ["V1_1", "V1_4_2", "V2_0"].into_iter().chain(incarnation.as_deref()).collect();
+        self.names().find(|name| !known.contains(name) && !name.starts_with(NamedSettings::PREFIX))
+    }
+
+    /// The shared settings that the marks name.
+    ///
+    /// # Errors
+    /// Their mark is malformed, or there are several.
+    pub fn settings(&self) -> Result<Option<NamedSettings>, SettingsMarkError> {
+        let mut marks = self.names().filter(|name| name.starts_with(NamedSettings::PREFIX));
+        match (marks.next(), marks.next()) {
+            (first, None) => first.map(NamedSettings::from_mark).transpose(),
+            (_, Some(_)) => Err(SettingsMarkError::Several),
+        }
     }
 
     /// The group marks in sorted order. A configuration with other marks moves the channel to another group.

@@ -21,6 +21,7 @@ use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::OrdererCapabilities;
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
+use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
 use crate::msp::manager::Msps;
 use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
@@ -34,6 +35,7 @@ pub struct ChannelConfig {
     state: ConsensusState,
     consenters: Vec<Consenter>,
     block_policy: BlockPolicy,
+    named_settings: Option<NamedSettings>,
     /// Cache of the next configuration, with the digest of the CONFIG envelope that leads to it.
     successor: Arc<OnceLock<([u8; 32], Arc<Self>)>>,
 }
@@ -111,6 +113,9 @@ pub enum ConfigError {
     /// There is no BlockValidation policy, so no block could be verified.
     #[error("/Channel/Orderer: policy BlockValidation is missing")]
     NoBlockValidation,
+    /// A mark of settings names none.
+    #[error("/Channel/Orderer/Capabilities: {0}")]
+    SettingsMark(#[from] SettingsMarkError),
 }
 
 impl ChannelConfig {
@@ -146,6 +151,7 @@ impl ChannelConfig {
             .ok_or(ConfigError::NoBlockValidation)?;
         Ok(Self {
             state: read_state(&orderer)?,
+            named_settings: orderer.capabilities.settings()?,
             bundle: Arc::new(bundle),
             orderer,
             consensus,
@@ -202,6 +208,18 @@ impl ChannelConfig {
     #[must_use]
     pub const fn orderer_capabilities(&self) -> &OrdererCapabilities {
         &self.orderer.capabilities
+    }
+
+    /// The shared settings that it names. They override those of nodes and frontends.
+    #[must_use]
+    pub const fn named_settings(&self) -> Option<&NamedSettings> {
+        self.named_settings.as_ref()
+    }
+
+    /// Whether it has a group mark, and so cannot be read by releases below level 4.
+    #[must_use]
+    pub fn has_group_marks(&self) -> bool {
+        self.orderer.capabilities.group_marks().next().is_some()
     }
 
     /// The limits by which blocks are cut.

@@ -10,6 +10,7 @@ use thiserror::Error;
 use crate::config::channel_config::{ChannelConfig, ConsensusType};
 use crate::config::consenter::Consenter;
 use crate::policy::block_validation::bft_quorum;
+use crate::update::group_marks::{self, MarkError};
 
 /// Why a channel cannot move to these consenters.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -41,6 +42,9 @@ pub enum MoveError {
         /// The number of signers that the policy needs; none if it cannot be satisfied.
         needed: Option<usize>,
     },
+    /// The group marks may not follow the present ones.
+    #[error(transparent)]
+    Marks(#[from] MarkError),
 }
 
 /// True if both have the same consensus type, the same consenter ids with the same pinned keys, and the same group
@@ -55,7 +59,8 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 }
 
 /// Checks that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
-/// quorum of the present ones is among them, and they are enough for its policy BlockValidation.
+/// quorum of the present ones is among them, and they are enough for its policy BlockValidation. It includes
+/// [`group_marks::check`].
 ///
 /// # Errors
 /// [`MoveError`].
@@ -75,7 +80,7 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
     if needed.is_none_or(|needed| needed > consenters) {
         return Err(MoveError::TooFewSigners { consenters, needed });
     }
-    Ok(())
+    Ok(group_marks::check(current, next)?)
 }
 
 /// The ids in `next` of the consenters that `current` has too.

@@ -86,6 +86,7 @@ pub(crate) fn wrap_update_at(
     };
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
+    level.admit_marks(config, &next).map_err(Refusal::unavailable)?;
     level
         .admit(config, || {
             let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);

@@ -40,7 +40,9 @@ impl ChannelLevel {
         self.on_reported(Level::FIRST);
     }
 
-    fn in_force(&self) -> Level {
+    /// The level of its present group.
+    #[must_use]
+    pub fn in_force(&self) -> Level {
         Level(self.executed.load(Ordering::Relaxed).max(self.reported.load(Ordering::Relaxed))).max(Level::FIRST)
     }
 
@@ -67,6 +69,19 @@ impl ChannelLevel {
         Err(format!(
             "a certificate with {what} needs level 2, and channel {} is at level 1: set BFT.Ordering.Level to 2 on all its orderers",
             config.channel_id()
+        ))
+    }
+
+    /// Refuses an update that the nodes would skip at this level.
+    pub(crate) fn admit_marks(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
+        let (level, needed) = (self.in_force(), Level::GROUP_MARKS);
+        if level.allows(current, next) {
+            return Ok(());
+        }
+        Err(format!(
+            "the first group mark of a channel needs level {needed}, and channel {} is at level {level}: set \
+             BFT.Ordering.Level to {needed} on all its orderers",
+            current.channel_id()
         ))
     }
 

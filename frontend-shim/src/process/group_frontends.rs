@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use block_store::consenter_history::{HistoryError, consenter_spans, span_of};
+use block_store::consenter_history::{HistoryError, consenter_spans, settings_named_in, span_of};
 use block_store::group::{GroupError, OrderingGroup};
 use frontend_client::limits::SUBMIT_TIMEOUT_MAX;
 use frontend_client::message::Bodies;
@@ -18,6 +18,7 @@ use replica_host::tls::identity::TlsIdentity;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::channels::settings::FileSettings;
 use crate::channels::{Channel, ChannelState, Channels};
 use crate::links::frontend::{Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use crate::links::router::Router;
@@ -31,7 +32,7 @@ struct Shared {
     identity: TlsIdentity,
     /// What is dialled in the place of an address of the configuration.
     addresses: BTreeMap<String, String>,
-    /// What the members of every group share.
+    /// The shared settings for channels that name none.
     settings: GroupSettings,
     router: Arc<Router>,
     running: Mutex<BTreeMap<GroupId, FrontendHandle>>,
@@ -105,6 +106,8 @@ impl Shared {
         let span =
             span_of(&consenter_spans, channel.ledger().certified_height().max(1)).ok_or(HistoryError::Missing(0))?;
         let group = span.group(&self.settings)?;
+        let named_in = settings_named_in(consenter_spans.iter().filter(|earlier| earlier.moves <= span.moves));
+        channel.note_settings(&group, named_in, FileSettings { settings: &self.settings, checkpoint_interval: None });
         let frontend = self.frontend_of(&group)?;
         frontend.add_channel(Arc::clone(channel))?;
         Ok((group, frontend))

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::client::{FetchError, fetch, order};
+pub use self::client::{FetchError, fetch, order, query};
 pub use self::server::{MakeReport, PeerUser, serve, serve_with};
 pub use self::token::TokenReport;
 use crate::audit::AuditReport;
 use crate::channels::Channels;
+use crate::channels::settings::ChannelSettings;
 pub use crate::channels::traffic::{Counters, CountersReport};
 
 /// One channel in a report.
@@ -68,6 +69,9 @@ impl StatusReport {
     #[must_use]
     pub fn of(channels: &Channels, counters: &Counters) -> Self {
         let audit = channels.audit().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
+        let settings: Vec<_> = channels.list().iter().filter_map(|channel| channel.settings()).collect();
+        let settings = serde_json::to_value(&settings).ok().filter(|_| !settings.is_empty());
+        let sections = [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings)];
         let channels = channels.list().into_iter().map(|channel| {
             let heights = *channel.ledger().watch().borrow();
             ChannelReport {
@@ -85,7 +89,7 @@ impl StatusReport {
             complaints: Vec::new(),
             channels: channels.collect(),
             counters: counters.report(),
-            sections: audit.map(|audit| (AuditReport::SECTION.to_owned(), audit)).into_iter().collect(),
+            sections: sections.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
         }
     }
 }

@@ -28,6 +28,12 @@ pub struct RoundTrip {
 }
 
 impl Matrix {
+    /// `trips` has a row for each name.
+    pub(super) fn of(names: Vec<String>, trips: Vec<RoundTrip>) -> Self {
+        assert_eq!(trips.len(), names.len() * names.len());
+        Self { names, trips }
+    }
+
     /// Five regions of Amazon EC2 as the thesis measured them (Sousa 2018, table 5.7).
     #[must_use]
     pub fn table_5_7() -> Self {

@@ -11,6 +11,7 @@ pub mod deployment;
 pub mod experiments;
 pub mod finding;
 pub mod floor;
+pub mod live;
 pub mod matrix;
 pub mod measure;
 pub mod plan;

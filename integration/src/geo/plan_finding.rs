@@ -11,6 +11,7 @@ use super::deployment::{Deployment, Pattern};
 use super::experiments::{Conditions, Measured, measure};
 use super::finding::{Finding, distributions};
 use super::floor::mean;
+use super::live::LiveChannel;
 use super::matrix::Matrix;
 use super::plan::{Goal, Plan, Search};
 use super::stats::{p50, pair, percent_above};
@@ -21,10 +22,15 @@ use crate::page::Table;
 /// # Errors
 /// The search is invalid, or a simulation failed.
 pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding> {
-    let matrix = args.place.matrix()?;
+    let live = args.channel.as_ref().map(|channel| LiveChannel::read(channel, &args.status)).transpose()?;
+    let matrix = live.as_ref().map_or_else(|| args.place.matrix(), |live| Ok(live.matrix.clone()))?;
     let clients = args.place.client_sites(&matrix)?;
     let PlanArgs { f, delta, goal, signatures, .. } = *args;
-    let search = Search { f, delta, pattern: args.pattern(), clients, goal, signatures };
+    let mut search = Search { f, delta, pattern: args.pattern(), clients, goal, signatures };
+    if live.is_some() {
+        // Every consenter is a member.
+        search.delta = (matrix.len() + delta).saturating_sub(search.n());
+    }
     ensure!(signatures <= search.n(), "{} replicas cannot give {signatures} signatures", search.n());
     let plan = search.best(&matrix)?;
     let measured = measure(conditions, &matrix, &plan.deployment, &search.clients)?;
@@ -32,9 +38,22 @@ pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding>
     let mut finding = Finding::new("plan", "Where to put leader, weights and spare replicas", &text);
     finding.tables.push(promises(&plan, &measured));
     finding.tables.push(failures(&search, &matrix, &plan));
-    let toml = configuration(&matrix, &plan.deployment, conditions.window);
-    let mut table = Table::new(&["Configuration of every node, and without decision_time_ms of every frontend"]);
-    table.rows = toml.lines().filter(|line| !line.is_empty()).map(|line| vec![line.to_owned()]).collect();
+    let (head, configuration) = match &live {
+        None => (
+            "Configuration of every node, and without decision_time_ms of every frontend",
+            configuration(&matrix, &plan.deployment, conditions.window),
+        ),
+        Some(live) => (
+            "The proposal for administrators to sign",
+            format!(
+                "{}\n# In the file of every node: decision_time_ms = {}\n",
+                live.proposal(&plan.deployment, conditions.window),
+                matrix.decision_time_ms(&plan.deployment.replicas)
+            ),
+        ),
+    };
+    let mut table = Table::new(&[head]);
+    table.rows = configuration.lines().filter(|line| !line.is_empty()).map(|line| vec![line.to_owned()]).collect();
     finding.tables.push(table);
     let series = measured.clients.iter().zip(&measured.windy);
     finding.charts.push(distributions("The plan, with jitter", series.map(|(name, values)| (&name[..], &values[..]))));
@@ -64,7 +83,7 @@ pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding>
         .collect();
     finding.data = json!({
         "deployment": plan.deployment.describe(&matrix), "considered": plan.considered, "mean_ms": plan.mean,
-        "worst_ms": plan.worst, "clients": measured.json(), "failures": failures, "configuration": toml,
+        "worst_ms": plan.worst, "clients": measured.json(), "failures": failures, "configuration": configuration,
     });
     Ok(finding)
 }

@@ -3,4 +3,5 @@
 mod life;
 pub mod renewal;
 pub mod rest;
+pub mod shared_settings;
 mod succession;

@@ -5,6 +5,7 @@ mod consenters;
 mod metrics;
 mod osnadmin;
 mod real_peer;
+mod real_settings;
 mod real_succession;
 pub mod release;
 pub mod stage;

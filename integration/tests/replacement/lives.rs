@@ -15,6 +15,7 @@
 mod beginning;
 mod manual;
 mod plan;
+mod settings;
 mod steps;
 
 use std::collections::BTreeSet;

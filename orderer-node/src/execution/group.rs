@@ -133,9 +133,10 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     };
     let dispatch = DispatchSlot::default();
     let make = |snapshot: Option<Bytes>| {
+        let empty = if group.has_marks() { Ordering::new(view.clone()) } else { Ordering::without_marks(view.clone()) };
         let ordering = match snapshot {
-            Some(snapshot) => Ordering::restore(view.clone(), snapshot)?,
-            None => Ordering::new(view.clone()),
+            Some(snapshot) => empty.successor(snapshot)?,
+            None => empty,
         };
         let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
         // A steady clock: overload of this node must not delay a cut by timeout.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::level::Members;
-use blockcutter::{Configurations, Level, Objection, Rules, Verification};
+use blockcutter::{Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_shim::admission::report_disagreement;
@@ -103,8 +103,12 @@ impl BodyValidator {
 
     /// Waits until this configuration is in force, or was. Says if it came in time.
     pub async fn wait_for(&self, channel: &ChannelId, sequence: u64) -> bool {
+        self.wait(|rules| rules.has_reached(channel, sequence)).await
+    }
+
+    async fn wait(&self, is_reached: impl Fn(&Rules) -> bool) -> bool {
         let mut rules = self.rules.clone();
-        let reached = rules.wait_for(|rules| rules.has_reached(channel, sequence));
+        let reached = rules.wait_for(|rules| is_reached(rules));
         let waited = tokio::time::timeout(AHEAD_WAIT_MAX, reached).await;
         matches!(waited, Ok(Ok(_)))
     }
@@ -114,6 +118,11 @@ impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
         self.validate_all(requests).map_err(|objection| match objection {
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
+            // The sender may have executed the rise of the level before us, so this proves nothing against it.
+            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => {
+                let validator = self.clone();
+                Rejection::Early(Box::pin(async move { validator.wait(|it| it.level() >= Level::GROUP_MARKS).await }))
+            }
             Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
             Objection::Ahead { channel, sequence } => {
                 let validator = self.clone();

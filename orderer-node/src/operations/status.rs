@@ -10,6 +10,7 @@ mod journal;
 mod levels;
 mod node_report;
 mod ordering;
+mod round_trips;
 mod text;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use self::levels::LevelReport;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
 use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
+pub use self::round_trips::RoundTripReport;
 pub use self::text::text;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
@@ -64,6 +66,8 @@ impl NodeStatus {
         if !pruned.is_empty() {
             section(&mut client_side.sections, "pruned", &pruned);
         }
+        let round_trips: Vec<_> = working.iter().filter_map(|group| RoundTripReport::of(group)).collect();
+        section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
         let (working, resting) = (working.into_iter(), resting.into_iter());

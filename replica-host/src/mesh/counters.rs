@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
 
 use mod_smart::ReplicaId;
 
+use super::round_trips::RoundTrips;
 use crate::histogram::{Distribution, Histogram};
 use crate::net::outbox::Outbox;
 
@@ -76,6 +77,7 @@ pub(super) struct Meter {
     write_time: Histogram,
     rejects: Mutex<BTreeMap<&'static str, u64>>,
     refused: Mutex<Option<String>>,
+    round_trips: Mutex<RoundTrips>,
 }
 
 impl Meter {
@@ -87,6 +89,11 @@ impl Meter {
 
     pub(super) fn on_disconnected(&self) {
         self.connected.store(false, Ordering::Relaxed);
+        *self.round_trips() = RoundTrips::default();
+    }
+
+    pub(super) fn round_trips(&self) -> MutexGuard<'_, RoundTrips> {
+        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn on_dial_failed(&self) {

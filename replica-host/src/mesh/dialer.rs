@@ -90,7 +90,7 @@ async fn run_once(
     }
     let end = tokio::select! {
         end = write_frames(shared, peer, writer, notices) => end,
-        end = read_answers(shared, &mut reader) => end,
+        end = read_answers(shared, peer, &mut reader) => end,
     };
     peer.meter.on_disconnected();
     let heard = shared.events.send(MeshEvent::Disconnected(peer.replica)).await;
@@ -175,6 +175,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
             },
             () = gossip.changed() => (gossip.news(), false),
             _ = pings.tick() => {
+                peer.meter.round_trips().on_ping(Instant::now().into_std());
                 let news = notices.iter_mut().flat_map(|notices| notices.news(shared));
                 (news.chain([MeshFrame::Ping.encode()]).collect(), false)
             }
@@ -213,7 +214,7 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, frames: V
 }
 
 /// The acceptor sends only signs of life.
-async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, reader: &mut FrameReader<R>) -> LinkEnd {
+async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, reader: &mut FrameReader<R>) -> LinkEnd {
     loop {
         let frame = match timeout(shared.limits.silence_max, reader.read_frame()).await {
             Ok(Ok(Some(frame))) => frame,
@@ -222,7 +223,7 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, reader: &mut FrameR
             Err(_) => return LinkEnd::Silent,
         };
         match MeshFrame::decode(frame) {
-            Ok(MeshFrame::Pong) => {}
+            Ok(MeshFrame::Pong) => peer.meter.round_trips().on_pong(Instant::now().into_std()),
             Ok(MeshFrame::Refused(refusal)) => return LinkEnd::Refused(refusal.reason),
             Ok(_) => return LinkEnd::Unexpected,
             Err(error) => return error.into(),

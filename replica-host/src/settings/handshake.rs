@@ -56,7 +56,11 @@ impl HandshakeParameters {
         }
         let difference = self.settings.difference(&dialled_by.settings)?;
         let difference = difference.between("at the node that was dialled", &format!("at the {dialler} that dials"));
-        Some(format!("the members of the group are the same, and their settings of ordering differ: {difference}"))
+        Some(format!(
+            "the members of the group are the same, and their settings of ordering differ: {difference}. To follow the node \
+             that was dialled, set under [ordering]: {}",
+            self.settings.lines().join("; ")
+        ))
     }
 }
 
@@ -94,7 +98,8 @@ mod tests {
     fn what_differs_is_said_of_the_same_members_only() {
         let (node, frontend) = (parameters("window = 4"), parameters("window = 1"));
         let why = "the members of the group are the same, and their settings of ordering differ: `window` is 4 at the node that \
-                   was dialled and 1 at the frontend that dials";
+                   was dialled and 1 at the frontend that dials. To follow the node that was dialled, set under [ordering]: \
+                   fault_model = \"byzantine\"; delta = 0; heavy = []; leaders = []; window = 4; tentative = false";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));
         assert_eq!(node.difference(&node, "frontend"), None);
         assert_eq!(node.difference(&HandshakeParameters { members: GroupId([2; 32]), ..frontend }, "frontend"), None);

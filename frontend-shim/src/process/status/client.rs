@@ -28,7 +28,19 @@ pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {
 /// # Errors
 /// [`FetchError`]; a refusal is none.
 pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
-    let (code, body) = ask(path, Method::POST, route).await?;
+    call(path, Method::POST, route).await
+}
+
+/// Like [`order`], for a route that changes nothing.
+///
+/// # Errors
+/// [`FetchError`]; a refusal is none.
+pub async fn query(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
+    call(path, Method::GET, route).await
+}
+
+async fn call(path: &Path, method: Method, route: &str) -> Result<Result<String, String>, FetchError> {
+    let (code, body) = ask(path, method, route).await?;
     let text = String::from_utf8_lossy(&body).into_owned();
     match code {
         StatusCode::OK => Ok(Ok(text)),

@@ -1,6 +1,6 @@
 //! A rolling upgrade amid the other faults: members of level 1 are replaced one by one, then the level is raised.
 //!
-//! The group rises to level 2, to level 3, or to 2 and after a second round to 3.
+//! The group rises to level 2, to the highest level, or to 2 and after a second round to the highest.
 //!
 //! Liars ask for the raise before all have consented. One member may be downgraded after its consent; it stops where
 //! the new level begins, and is upgraded again.

@@ -119,6 +119,7 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
         _ if plan.has_own_keys() => Orderers::prepare_with_spare_keys(in_a_block).await,
         _ => Orderers::prepare_cutting(in_a_block, false).await,
     };
+    orderers.give_sockets();
     // Each node's own matter. This one is the last to lead.
     orderers.set(4..=4, "ORDERER_BFT_ORDERING_BATCHREQUESTSMAX", "1");
     if plan.has_short_log {

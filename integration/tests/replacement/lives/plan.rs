@@ -79,6 +79,8 @@ pub enum Step {
     Replace,
     /// The folders of groups that no channel uses are deleted.
     DeleteGroups,
+    /// The shared settings change, after some mistakes, and nodes are killed on the way.
+    Settings,
 }
 
 /// The block that a channel is joined with.
@@ -119,6 +121,13 @@ impl Plan {
         if is_long {
             // What it leaves over is still in a journal when the new group has forgotten it.
             steps.push((Step::Move, order[0]));
+        }
+        // None of these is named by a mutant, whose life must keep its steps.
+        if matches!(number % 19, 1 | 5 | 6 | 10) {
+            // The first change needs a level, and the second does not.
+            for at in [number as usize / 3 % 3, STEPS_TAKEN - 1] {
+                steps.insert(at, (Step::Settings, order[at % 4]));
+            }
         }
         let has_bystander = number % 5 == 2 && !has_frontend;
         let has_short_log = !is_long && number % 3 != 2;

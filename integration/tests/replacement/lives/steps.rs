@@ -53,9 +53,10 @@ impl Life {
                 self.has_spare_key = false;
             }
             Step::DeleteGroups => self.delete_groups().await,
+            Step::Settings => self.change_settings(id).await,
         }
         self.all_are_well().await;
-        if step == Step::Move {
+        if matches!(step, Step::Move | Step::Settings) {
             self.left_overs_are_ordered().await;
         }
     }
@@ -83,6 +84,8 @@ impl Life {
             Step::CrashAll | Step::DeleteGroups => return Some(planned),
             Step::Move if follower.is_none() => return Some(withholder.or(self.late).unwrap_or(planned)),
             Step::Move | Step::TornCopy => follower,
+            // The level rises only with all consenters.
+            Step::Settings => self.late.is_none().then_some(planned),
             Step::Crash | Step::BackUp => Some(planned),
             Step::Absence | Step::ForeignBlock | Step::JoinAgain(_) | Step::JoinWrongly(_) => spared,
             Step::Wipe(_) | Step::Restore => spared.filter(|id| !self.wiped.contains(id)),

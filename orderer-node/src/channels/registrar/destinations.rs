@@ -1,6 +1,7 @@
 //! Routes each channel's envelopes to the group that orders it at this node.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use mod_smart::GroupId;
 use replica_host::settings::GroupSettings;
 use tokio::sync::watch;
 
+use super::stored_settings::former_group;
 use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 use crate::execution::resubmission::Destinations;
@@ -26,8 +28,10 @@ pub(super) struct ChannelDestinations(watch::Sender<Known>, Instant);
 
 #[derive(Default)]
 struct Known {
-    /// What the members of groups share.
+    /// The shared settings for channels that name none.
     settings: GroupSettings,
+    /// Where the folders of groups are.
+    groups: PathBuf,
     by_id: BTreeMap<ChannelId, Destination>,
     /// Channels that have gone to groups without this node. Any other one may be ordered here soon.
     elsewhere: BTreeSet<ChannelId>,
@@ -45,8 +49,8 @@ pub(super) struct Destination {
 }
 
 impl ChannelDestinations {
-    pub(super) fn new(settings: GroupSettings) -> Self {
-        Self(watch::Sender::new(Known { settings, ..Known::default() }), Instant::now())
+    pub(super) fn new(settings: GroupSettings, groups: PathBuf) -> Self {
+        Self(watch::Sender::new(Known { settings, groups, ..Known::default() }), Instant::now())
     }
 
     pub(super) fn set(&self, channel: ChannelId, destination: Destination) {
@@ -119,9 +123,9 @@ impl Destinations for ChannelDestinations {
         }
         let per_block = u64::from(joined.served.config().batch_size().max_message_count);
         let (ledger, settings) = (Arc::clone(&joined.ledger), self.0.borrow().settings.clone());
-        let given = envelopes.clone();
+        let (given, groups) = (envelopes.clone(), self.0.borrow().groups.clone());
         let looking = tokio::task::spawn_blocking(move || {
-            let Some(last) = last_block_of(&ledger, group, &settings)? else { return Ok(envelopes) };
+            let Some(last) = last_block_of(&ledger, group, &groups, &settings)? else { return Ok(envelopes) };
             let is_remembered = (ledger.height() - last).saturating_mul(per_block) <= ORDERED_DIGESTS_MAX as u64;
             without_ordered(&ledger, last, if is_remembered { 0 } else { ORDERED_DIGESTS_MAX }, envelopes)
         });
@@ -138,10 +142,16 @@ impl Destinations for ChannelDestinations {
 }
 
 /// The config block with which the channel left this group. Reads every config block.
-fn last_block_of(ledger: &Ledger, group: GroupId, settings: &GroupSettings) -> anyhow::Result<Option<u64>> {
+fn last_block_of(
+    ledger: &Ledger,
+    group: GroupId,
+    groups: &Path,
+    settings: &GroupSettings,
+) -> anyhow::Result<Option<u64>> {
     let all = consenter_spans(ledger)?;
-    let next =
-        |pair: &[ConsenterSpan]| (pair[0].group(settings).ok()?.id() == group).then_some(pair[1].founded_at.number);
+    let next = |pair: &[ConsenterSpan]| {
+        (former_group(groups, &pair[0], settings).ok()?.id() == group).then_some(pair[1].founded_at.number)
+    };
     Ok(all.windows(2).find_map(next))
 }
 

@@ -41,7 +41,7 @@ impl Inner {
         let mut noted = self.store.left(id)?;
         let known = noted.len();
         for span in former {
-            noted.insert(note(ledger, span.group(&settings)?.id())?);
+            noted.insert(note(ledger, self.hosting.former_group(span)?.id())?);
         }
         if noted.len() > known {
             // If a power loss took the blocks, the node would still need the group.
@@ -94,7 +94,7 @@ impl FormerGroups {
             let all = consenter_spans(ledger)?;
             let span = span_of(&all, next.max(1)).context("no configuration")?;
             let has_later = all.last().is_some_and(|newest| newest.moves > span.moves);
-            self.is_closed(ledger, span.group(&self.settings)?.id(), has_later)
+            self.is_closed(ledger, stored_settings::former_group(&self.groups, span, &self.settings)?.id(), has_later)
         };
         let is_closed = compute().unwrap_or(false);
         *cached = Some((sequence, is_closed));

@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
+use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use blockcutter::{Level, Verification};
-use fabric_channel::ChannelConfig;
+use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
+use frontend_shim::channels::settings::FileSettings;
 use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::router::Router;
 use frontend_shim::release::Notice;
@@ -63,7 +65,7 @@ pub struct HostingSetup {
     pub verification: Verification,
     /// Limits of the protocol.
     pub limits: Limits,
-    /// What the members of groups share.
+    /// The shared settings for channels that name none.
     pub settings: GroupSettings,
     /// Verifies clients' requests.
     pub verify: WorkPool,
@@ -140,7 +142,7 @@ pub struct HostedGroup {
 
 impl Hosting {
     pub(super) fn new(setup: HostingSetup, level: Level) -> Self {
-        let destinations = ChannelDestinations::new(setup.settings.clone());
+        let destinations = ChannelDestinations::new(setup.settings.clone(), setup.dir.clone());
         Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
     }
 
@@ -245,9 +247,19 @@ impl Hosting {
         stored_settings::is_known(&self.setup.dir, group)
     }
 
-    /// What the members of groups share.
+    /// The shared settings for channels that name none.
     pub(super) const fn settings(&self) -> &GroupSettings {
         &self.setup.settings
+    }
+
+    /// The same with the checkpoint interval.
+    pub(super) const fn file_settings(&self) -> FileSettings<'_> {
+        FileSettings { settings: self.settings(), checkpoint_interval: Some(self.setup.limits.checkpoint_interval) }
+    }
+
+    /// The group of a span that its channel has left. Reads files.
+    pub(super) fn former_group(&self, span: &ConsenterSpan) -> anyhow::Result<OrderingGroup> {
+        stored_settings::former_group(&self.setup.dir, span, self.settings())
     }
 
     /// A channel has gone to a group without this node.
@@ -320,7 +332,8 @@ impl Hosting {
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
         let own = OwnMember { me, pinned, levels: (self.level, self.inherited(id)), folders: self.folders(id) };
         let (vote_key, binding) = own.enter(&keyring).await?;
-        keyring.levels().record_release(me, Some(Notice::among_members(&setup.limits)));
+        let limits = limits_of(&setup.limits, &ordering);
+        keyring.levels().record_release(me, Some(Notice::among_members(&limits)));
         let (mesh, events) = Mesh::start(MeshSetup {
             group: id,
             terms: ordering.handshake_parameters(),
@@ -345,7 +358,7 @@ impl Hosting {
         let group = group::start(GroupSetup {
             me,
             group: Arc::new(ordering.clone()),
-            limits: limits_of(&setup.limits, ordering.settings()),
+            limits,
             journal_dir,
             dir,
             durability: setup.durability,
@@ -452,8 +465,16 @@ impl HostedGroup {
 }
 
 /// The limits of a group: what its members share is the same for all of them.
-fn limits_of(limits: &Limits, settings: &GroupSettings) -> Limits {
-    Limits { instances_open_max: settings.window(), tentative: settings.is_tentative(), ..limits.clone() }
+fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
+    let settings = group.settings();
+    let checkpoint_interval =
+        group.named_settings().map_or(limits.checkpoint_interval, NamedSettings::checkpoint_interval);
+    Limits {
+        instances_open_max: settings.window(),
+        tentative: settings.is_tentative(),
+        checkpoint_interval,
+        ..limits.clone()
+    }
 }
 
 /// The folder of the resubmission spool, within that of a group.

@@ -35,8 +35,11 @@ impl Inner {
             all.retain(|span| span.moves <= moves);
             let span = all.pop().context("a chain without a configuration")?;
             former = all;
-            let group = span.group(self.hosting.settings())?;
             let left = self.former_groups(id, &ledger, &former)?;
+            let founded = self.hosting.former_group(&span)?;
+            // A group that the channel has left is the one that was founded here, whatever the file says now.
+            let is_left = !is_newest || left.is_closed(&ledger, founded.id(), false)?;
+            let group = if is_left { founded } else { span.group(self.hosting.settings())? };
             if left.is_closed(&ledger, group.id(), !is_newest)? {
                 tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
                     "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them");

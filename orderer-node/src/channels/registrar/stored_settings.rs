@@ -2,12 +2,14 @@
 //!
 //! Other settings make another group, which knows nothing of what the previous one ordered
 //! (docs/internals/weights.md#shared-settings). A node whose settings were changed would wait
-//! there for members that never come, so it reports the difference instead.
+//! there for members that never come, so it reports the difference instead. Once a channel has left a group, the
+//! node's file may change, and the group is found by what is stored.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk as _};
@@ -32,14 +34,17 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
         return Ok(());
     }
     if !folder.exists()
-        && let Some(before) = others(groups, group)?
+        && let Some((other, before)) = others(groups, group)?
     {
         let ours = group.settings();
         let difference = ours.difference(&before).map_or_else(String::new, |difference| format!(": {difference}"));
         bail!(
             "the configuration has other settings in its section of ordering than those under which this node has ordered with \
-             the same consenters (here: the configuration, there: before){difference}. Put them back, on all nodes and \
-             frontends; they were: {before}"
+             the same consenters (here: the configuration, there: before){difference}. Put them back under [ordering]: \
+             {}. A live channel gets other settings by `orderer-node settings --propose`, a new one by a mark in its genesis \
+             block. If this node joined with wrong settings and never had a quorum, delete {} instead. They were: {before}",
+            before.lines().join("; "),
+            other.display()
         );
     }
     let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
@@ -47,12 +52,31 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     write(&folder, &format!("{NOTICE}{text}")).context("cannot keep the settings of the group")
 }
 
-/// The settings of another group of the same consenters that has worked here.
-fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSettings>> {
+/// The group of a span that its channel has left. `settings` count if the span names none and has not worked here.
+///
+/// # Errors
+/// The consenters cannot form a group, or the disk fails.
+pub(super) fn former_group(
+    groups: &Path,
+    span: &ConsenterSpan,
+    settings: &GroupSettings,
+) -> anyhow::Result<OrderingGroup> {
+    let group = span.group(settings)?;
+    if group.named_settings().is_some() || is_known(groups, group.id()) {
+        return Ok(group);
+    }
+    match others(groups, &group)? {
+        Some((_, before)) => Ok(span.group(&before)?),
+        None => Ok(group),
+    }
+}
+
+/// The folder and settings of another group of the same consenters that has worked here.
+fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<(PathBuf, GroupSettings)>> {
     // Groups from before there were settings have no such file, and are named by the plain id.
     let plain = groups.join(hex::encode(group.plain_id().0));
     if plain.exists() && !plain.join(FILE).exists() {
-        return Ok(Some(GroupSettings::plain()));
+        return Ok(Some((plain, GroupSettings::plain())));
     }
     let entries = match std::fs::read_dir(groups) {
         Ok(entries) => entries,
@@ -60,7 +84,8 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSe
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", groups.display())),
     };
     for entry in entries {
-        let file = entry.with_context(|| format!("cannot read {}", groups.display()))?.path().join(FILE);
+        let folder = entry.with_context(|| format!("cannot read {}", groups.display()))?.path();
+        let file = folder.join(FILE);
         let text = match std::fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => continue,
@@ -69,7 +94,7 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSe
         let founded: Founded = toml::from_str(&text)
             .with_context(|| format!("{} does not tell the settings of a group", file.display()))?;
         if founded.consenters == hex::encode(group.plain_id().0) {
-            return Ok(Some(founded.ordering));
+            return Ok(Some((folder, founded.ordering)));
         }
     }
     Ok(None)
@@ -114,7 +139,7 @@ mod tests {
         keep("window = 4").unwrap();
         let error = keep("window = 1").unwrap_err();
         assert!(error.contains("`window` is 1 here and 4 there"), "{error}");
-        assert!(error.ends_with("they were: window 4"), "{error}");
+        assert!(error.ends_with("They were: window 4"), "{error}");
         assert!(keep("window = 4\ntentative = true").unwrap_err().contains("`tentative` is true here and false there"));
         assert_eq!(keep("window = 4"), Ok(()));
         assert_eq!(std::fs::read_dir(groups.path()).unwrap().count(), 1, "a refused group leaves nothing");
@@ -127,6 +152,18 @@ mod tests {
         assert!(keep(groups.path(), &group(0, "window = 4")).unwrap_err().to_string().contains("4 here and 1 there"));
         keep(groups.path(), &group(0, "window = 1")).unwrap();
         assert!(keep(groups.path(), &group(0, "window = 4")).is_err(), "noted or not");
+    }
+
+    #[test]
+    fn a_group_that_was_left_is_found_whatever_the_file_says_now() {
+        let groups = tempfile::tempdir().unwrap();
+        let config = ChannelConfig::from_block(&Block::decode(BFT).unwrap()).unwrap();
+        let founded_at = block_store::ledger::Tip { number: 0, header_hash: [0; 32] };
+        let (span, file) = (ConsenterSpan { founded_at, moves: 0, config }, toml::from_str("window = 8").unwrap());
+        let found = || former_group(groups.path(), &span, &file).unwrap().id();
+        assert_eq!(found(), group(0, "window = 8").id());
+        keep(groups.path(), &group(0, "window = 4")).unwrap();
+        assert_eq!(found(), group(0, "window = 4").id());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use block_store::consenter_history::ConsenterSpan;
+use block_store::consenter_history::{ConsenterSpan, settings_named_in};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
@@ -37,7 +37,7 @@ impl Inner {
         ready: Ready,
         arrival: Arrival,
     ) -> anyhow::Result<(Joining, Arc<JoinedChannel>)> {
-        let Ready { span, group, membership, ledger, served, .. } = ready;
+        let Ready { span, group, membership, ledger, served, former } = ready;
         let (config, id) = (span.config.clone(), span.config.channel_id().clone());
         let mark = self.store.marked(&id)?;
         let is_taken_over = is_taken_over(mark, &ledger, span.founded_at.number);
@@ -54,6 +54,7 @@ impl Inner {
             }
             None => self.channels.add(config.clone(), Arc::clone(&ledger))?,
         };
+        served.note_settings(&group, settings_named_in(former.iter().chain([&span])), self.hosting.file_settings());
         let style = signature_style(&config, &group, membership.me);
         let (open, moved, is_refused) =
             (watch::Sender::new(false), watch::Sender::new(None), watch::Sender::new(false));
@@ -107,7 +108,7 @@ impl Inner {
         span: &ConsenterSpan,
         channel: Option<(&JoinedChannel, Tip)>,
     ) -> Option<Joining> {
-        let group = span.group(self.hosting.settings()).ok().filter(|group| self.hosting.has_worked(group.id()))?;
+        let group = self.hosting.former_group(span).ok().filter(|group| self.hosting.has_worked(group.id()))?;
         let membership = self.keys.membership(&group)?;
         let style = signature_style(&span.config, &group, membership.me);
         let former = channel.map(|(now, last)| JoinedChannel {

@@ -24,7 +24,7 @@ pub struct OrderingReport {
     pub replica: u16,
     /// How many replicas it has.
     pub replicas: usize,
-    /// What its members share besides the channels' configurations.
+    /// The shared settings in force.
     pub settings: GroupSettings,
     /// Its members, in replica order.
     pub members: Vec<MemberReport>,

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use frontend_shim::channels::settings::ChannelSettings;
 use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::process::status::StatusReport;
 use replica_host::log::printable::printable;
@@ -37,6 +38,14 @@ pub fn text(report: &StatusReport) -> String {
     }
     show_surroundings(&mut out, report);
     show_channels(&mut out, report);
+    for settings in section::<ChannelSettings>(report, ChannelSettings::SECTION) {
+        if settings.config_block.is_some() {
+            line(&mut out, format_args!("channel {}: {settings}", settings.channel));
+        }
+        if let Some(advice) = settings.advice() {
+            line(&mut out, format_args!("  {advice}"));
+        }
+    }
     for pruned in section::<PrunedReport>(report, "pruned") {
         line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));
     }

@@ -57,11 +57,11 @@ impl Hosting {
         self.ended().keys().copied().collect()
     }
 
-    /// A frontend or a reader of blocks asks for this group.
+    /// A frontend or a reader of blocks asks for this group, or for its members under any settings.
     pub(crate) fn ask_for(&self, group: GroupId) {
-        if let Some(Some(on_call)) = self.ended().get(&group) {
-            on_call.mesh.knock();
-        }
+        let is_meant =
+            |on_call: &&OnCall| [on_call.origin.group.id(), on_call.origin.group.plain_id()].contains(&group);
+        self.ended().values().flatten().filter(is_meant).for_each(|on_call| on_call.mesh.knock());
     }
 
     /// Does this group have envelopes that are not resubmitted yet?

@@ -118,7 +118,7 @@ impl Inner {
         // A restarted group passes on its left-over envelopes again, except those that it finds near its last block.
         let may_repeat = |hosted: Arc<HostedGroup>| hosted.is_resting() || hosted.spool.waiting().contains_key(id);
         for pair in consenter_spans(ledger)?.windows(2) {
-            let (group, last) = (pair[0].group(self.hosting.settings())?.id(), pair[1].founded_at.number);
+            let (group, last) = (self.hosting.former_group(&pair[0])?.id(), pair[1].founded_at.number);
             if last >= ledger.first()
                 && self.hosting.has_worked(group)
                 && self.hosting.find(group).is_none_or(may_repeat)

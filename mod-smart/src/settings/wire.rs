@@ -1,9 +1,8 @@
 //! The canonical encoding of settings.
 //! Group ids and handshakes use it.
 
-use mod_smart::codec::{CodecError, Reader, Writer};
-
 use super::{FaultModel, GroupSettings, IDS_MAX};
+use crate::codec::{CodecError, Reader, Writer};
 
 impl GroupSettings {
     /// One form of settings has one encoding: it is part of group ids and of handshakes.

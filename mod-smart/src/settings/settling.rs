@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{FaultModel, GroupSettings};
+use crate::id::{GroupId, ReplicaId};
+use crate::quorum::{REPLICAS_MAX, View, ViewError, Voters};
 
 /// Why the weights of some settings do not fit a set of members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +52,24 @@ impl GroupSettings {
             in_force.heavy = BTreeSet::new();
         }
         Settled { in_force, misfit }
+    }
+
+    /// The view of the members with these ids, in ascending order, under settings that are settled for them.
+    ///
+    /// # Errors
+    /// There are no members or too many, or the weights do not fit them.
+    pub fn view(&self, group: GroupId, ids: &[u32]) -> Result<View, ViewError> {
+        let members = || (0..=u16::MAX).map(ReplicaId).zip(ids).take(REPLICAS_MAX);
+        let heavy: Voters = members().filter(|(_, id)| self.heavy.contains(id)).map(|(replica, _)| replica).collect();
+        let (n, faults, delta) = (ids.len(), self.weighted_faults(), self.delta);
+        let view = match (self.fault_model, heavy.is_empty()) {
+            (FaultModel::Byzantine, true) => View::flat(group, n),
+            (FaultModel::Byzantine, false) => View::weighted(group, faults, delta, heavy),
+            (FaultModel::Crash, true) => View::crash_only(group, n),
+            (FaultModel::Crash, false) => View::crash_only_weighted(group, faults, delta, heavy),
+        };
+        let replica = |leader: &u32| members().find(|(_, id)| *id == leader).map(|(replica, _)| replica);
+        view?.with_leaders(&self.leaders.iter().filter_map(replica).collect::<Vec<_>>())
     }
 
     fn misfit(&self, ids: &[u32]) -> Option<Misfit> {

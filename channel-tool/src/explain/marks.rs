@@ -1,0 +1,49 @@
+//! The part of the report that says what a change of group marks means.
+
+use block_store::group::ordering_group;
+use fabric_channel::{Bundle, ChannelConfig, bft_quorum, group_marks};
+
+use crate::display::line;
+
+/// Notes the consequences of new marks.
+///
+/// # Errors
+/// The nodes would refuse them.
+pub(crate) fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
+    let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
+    group_marks::check(&current, next)?;
+    if group_marks::is_first(&current, next) {
+        line!(
+            report,
+            "note: this is the channel's first group mark. It needs level 4 and cannot be removed: afterwards Fabric's \
+             orderers, and nodes and frontends of releases without level 4, cannot serve the channel"
+        );
+    }
+    if next.named_settings().is_none() {
+        return Ok(());
+    }
+    // Two consenters with one key are reported with the consenters.
+    let Ok(group) = ordering_group(next) else { return Ok(()) };
+    if let Some(misfit) = group.misfit() {
+        line!(report, "note: the channel's weights lapse: {misfit}");
+    }
+    if current.named_settings() == next.named_settings() {
+        return Ok(());
+    }
+    let view = group.view();
+    line!(report, "note: under these settings {} of the {} consenters may be faulty", view.f(), view.n());
+    if !view.has_writes() {
+        line!(report, "WARNING: with fault model crash, one malicious node can break the channel");
+    }
+    group.remarks_on_policy(next).iter().for_each(|remark| line!(report, "WARNING: {remark}"));
+    Ok(())
+}
+
+/// How many members the group of this configuration needs to begin, in words.
+pub(super) fn founders(config: &ChannelConfig) -> String {
+    match ordering_group(config) {
+        Ok(group) if !group.view().has_writes() => "all".to_owned(),
+        Ok(group) if !group.settings().heavy().is_empty() => "a quorum by weight".to_owned(),
+        _ => bft_quorum(config.consenters().len()).to_string(),
+    }
+}

@@ -1,0 +1,104 @@
+//! The rules for changing the group marks of a channel (docs/internals/membership.md#group-marks).
+//!
+//! They are part of an update's validity, so they depend on the two configurations alone.
+
+use std::num::NonZeroU32;
+
+use mod_smart::quorum::ViewError;
+use mod_smart::settings::Misfit;
+use mod_smart::{GroupId, Voters};
+use thiserror::Error;
+
+use crate::block::policy_fit::{PolicyFitError, name_consenters, policy_fit};
+use crate::config::channel_config::ChannelConfig;
+use crate::config::named_settings::NamedSettings;
+
+/// Why the marks of a configuration cannot follow the present ones.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum MarkError {
+    /// The nodes would fall back on their files, which need not agree.
+    #[error("the channel names its shared settings: they can be changed, but their mark cannot be removed")]
+    SettingsRemoved,
+    /// The incarnation of the present configuration is removed or lowered.
+    #[error("the mark of incarnation {0} cannot be removed or lowered")]
+    IncarnationLowered(NonZeroU32),
+    /// The new weights are not made for the consenters.
+    #[error("the weights do not fit the consenters: {0}")]
+    Weights(#[from] Misfit),
+    /// A new leader is not a consenter.
+    #[error("leaders names consenter {0}, which the channel does not have")]
+    Leader(u32),
+    /// The consenters cannot form a group.
+    #[error(transparent)]
+    View(#[from] ViewError),
+    /// These consenters satisfy BlockValidation and are no quorum under the new settings.
+    #[error(
+        "tentative blocks would be unsafe: the signatures of {} satisfy the policy BlockValidation, and they are no quorum \
+         under these settings; turn tentative off, or change the policy or the weights", name_consenters(.0)
+    )]
+    Tentative(Vec<u32>),
+    /// It is unknown whether only quorums satisfy BlockValidation.
+    #[error("tentative blocks need a policy BlockValidation that only quorums satisfy, and {0}; turn tentative off")]
+    TentativeUnknown(#[from] PolicyFitError),
+}
+
+/// Checks that the marks of `next` may follow those of `current`.
+///
+/// # Errors
+/// [`MarkError`].
+pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MarkError> {
+    if let Some(present) = current.orderer_capabilities().incarnation()
+        && next.orderer_capabilities().incarnation() < Some(present)
+    {
+        return Err(MarkError::IncarnationLowered(present));
+    }
+    match (current.named_settings(), next.named_settings()) {
+        (Some(_), None) => Err(MarkError::SettingsRemoved),
+        (present, Some(named)) if present != Some(named) => check_fit(named, next),
+        // Settings that stay must not stand in the way of a change of consenters: what does not fit lapses.
+        _ => Ok(()),
+    }
+}
+
+/// Whether `next` is the first configuration of its channel that releases below level 4 refuse for a mark.
+#[must_use]
+pub fn is_first(current: &ChannelConfig, next: &ChannelConfig) -> bool {
+    next.has_group_marks() && !current.has_group_marks()
+}
+
+fn check_fit(named: &NamedSettings, config: &ChannelConfig) -> Result<(), MarkError> {
+    let ids: Vec<u32> = config.consenters().iter().map(|consenter| consenter.id).collect();
+    let settings = named.group();
+    if let Some(misfit) = settings.settle(&ids).misfit {
+        return Err(misfit.into());
+    }
+    if let Some(leader) = settings.leaders().iter().find(|leader| !ids.contains(leader)) {
+        return Err(MarkError::Leader(*leader));
+    }
+    // Quorums do not depend on the id.
+    let view = settings.view(GroupId([0; 32]), &ids)?;
+    if !settings.is_tentative() {
+        return Ok(());
+    }
+    let fit = policy_fit(config, |set| view.is_quorum(Voters::from_bits(u128::from(set))))?;
+    fit.lighter.map_or(Ok(()), |lighter| Err(MarkError::Tentative(lighter)))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::common::Block;
+    use mod_smart::settings::WrittenSettings;
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn tentative_blocks_are_refused_where_less_than_a_quorum_satisfies_the_policy() {
+        let tentative = WrittenSettings { tentative: Some(true), ..WrittenSettings::default() };
+        let named = NamedSettings::new(tentative, 150).unwrap();
+        let fit = |block: &[u8]| check_fit(&named, &ChannelConfig::from_block(&Block::decode(block).unwrap()).unwrap());
+        assert_eq!(fit(include_bytes!("../../tests/data/bft/genesis.block")), Ok(()));
+        assert_eq!(fit(include_bytes!("../../tests/data/raft/genesis.block")), Err(MarkError::Tentative(vec![1])));
+    }
+}

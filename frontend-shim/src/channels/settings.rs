@@ -1,0 +1,96 @@
+//! The shared settings under which a channel is ordered, and where they come from.
+
+use std::fmt;
+
+use block_store::group::OrderingGroup;
+use replica_host::settings::GroupSettings;
+use serde::{Deserialize, Serialize};
+
+/// One channel's entry in the section [`Self::SECTION`] of the status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChannelSettings {
+    /// The channel's name.
+    pub channel: String,
+    /// The settings as the channel or the file names them. Weights among them may have lapsed.
+    pub settings: GroupSettings,
+    /// Decisions between checkpoints. A standalone frontend knows them only from the channel.
+    pub checkpoint_interval: Option<u64>,
+    /// The config block that named the settings; none if they come from the file of this process.
+    pub config_block: Option<u64>,
+    /// Why the weights are not in force, if they are not.
+    pub lapsed: Option<String>,
+    /// The lines of `[ordering]` that would make the file of this process say the same.
+    pub file_lacks: Vec<String>,
+}
+
+/// What the file of this process says.
+#[derive(Clone, Copy, Debug)]
+pub struct FileSettings<'a> {
+    /// All but the checkpoint interval.
+    pub settings: &'a GroupSettings,
+    /// None in a standalone frontend.
+    pub checkpoint_interval: Option<u64>,
+}
+
+impl ChannelSettings {
+    /// The name of the section.
+    pub const SECTION: &'static str = "settings";
+
+    pub(super) fn new(
+        channel: String,
+        group: &OrderingGroup,
+        config_block: Option<u64>,
+        file: FileSettings<'_>,
+    ) -> Self {
+        let (settings, checkpoint_interval) = match group.named_settings() {
+            Some(named) => (named.group().clone(), Some(named.checkpoint_interval())),
+            None => (file.settings.clone(), file.checkpoint_interval),
+        };
+        let in_file = lines(file.settings, file.checkpoint_interval);
+        let mut file_lacks = lines(&settings, file.checkpoint_interval.and(checkpoint_interval));
+        file_lacks.retain(|line| !in_file.contains(line));
+        let lapsed = group.misfit().map(ToString::to_string);
+        Self { channel, settings, checkpoint_interval, config_block, lapsed, file_lacks }
+    }
+
+    /// Every setting as a line of `[ordering]`.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        lines(&self.settings, self.checkpoint_interval)
+    }
+
+    /// Where the settings come from, in words.
+    #[must_use]
+    pub fn source(&self) -> String {
+        let named = |number| format!("named in config block {number}");
+        self.config_block.map_or_else(|| "from the local file".to_owned(), named)
+    }
+
+    /// What to tell an operator whose file says something else.
+    #[must_use]
+    pub fn advice(&self) -> Option<String> {
+        (!self.file_lacks.is_empty()).then(|| {
+            format!(
+                "the channel's settings override the local file. Once every channel here names its settings, the file may \
+                 follow; under [ordering]: {}",
+                self.file_lacks.join("; ")
+            )
+        })
+    }
+}
+
+impl fmt::Display for ChannelSettings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "settings {}: {}", self.source(), self.settings)?;
+        self.checkpoint_interval
+            .iter()
+            .try_for_each(|interval| write!(formatter, "; checkpoint interval {interval}"))?;
+        self.lapsed.iter().try_for_each(|why| write!(formatter, "; the weights have lapsed: {why}"))
+    }
+}
+
+fn lines(settings: &GroupSettings, checkpoint_interval: Option<u64>) -> Vec<String> {
+    let interval = checkpoint_interval.map(|interval| format!("checkpoint_interval = {interval}"));
+    settings.lines().into_iter().chain(interval).collect()
+}

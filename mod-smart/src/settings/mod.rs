@@ -1,0 +1,372 @@
+//! The settings that the members of an ordering group must share.
+//!
+//! They are the fault model, the weights, the order of leaders, the number of instances open at once, and tentative
+//! execution.
+//!
+//! The application says where they are written. The settings in force are a function of the written ones and of
+//! the group's members ([`GroupSettings::settle`]): weights are made for a certain number of members, and a group that
+//! they do not fit has none. Whatever differs from the [`PLAIN`] settings is part of the group's id, so no proof,
+//! signature or session is valid under other settings.
+
+mod settling;
+mod wire;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::settling::{Misfit, Settled};
+use crate::limits::{INSTANCES_OPEN_MAX, Limits};
+
+/// What a faulty member may do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FaultModel {
+    /// Anything: `n = 3f + 1` members at least.
+    #[default]
+    Byzantine,
+    /// Only crash: `n = 2f + 1` members at least. A malicious one breaks the group.
+    Crash,
+}
+
+/// Settings as they are written. An omitted one keeps its default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WrittenSettings {
+    /// What a faulty member may do; Byzantine if omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault_model: Option<FaultModel>,
+    /// How many spare members there are (thesis, chapter 5); 0 if omitted: all weigh the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delta: Option<usize>,
+    /// Ids of the members that weigh more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heavy: Option<Vec<u32>>,
+    /// Ids of the members that lead first, in that order. The others follow by id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leaders: Option<Vec<u32>>,
+    /// How many instances may be open at once (alpha).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<u64>,
+    /// Whether batches are executed before they are decided, where the application allows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tentative: Option<bool>,
+}
+
+/// Settings that do not contradict themselves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "WrittenSettings", into = "WrittenSettings")]
+pub struct GroupSettings {
+    fault_model: FaultModel,
+    delta: usize,
+    heavy: BTreeSet<u32>,
+    leaders: Vec<u32>,
+    window: u64,
+    tentative: bool,
+}
+
+/// One of the settings, to be named as its file names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingKey {
+    /// `heavy`.
+    Heavy,
+    /// `leaders`.
+    Leaders,
+    /// `window`.
+    Window,
+    /// `tentative`.
+    Tentative,
+}
+
+/// Why settings contradict themselves. The text says what is wrong with [`SettingsFlaw::key`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsFlaw {
+    /// No window, or one wider than what a leader's collect can carry.
+    #[error("must be from 1 to {INSTANCES_OPEN_MAX}")]
+    Window,
+    /// No member has the extra weight.
+    #[error("is empty, and delta is {0}: name the consenters that weigh more")]
+    NobodyHeavy(usize),
+    /// There is no extra weight.
+    #[error("names consenters, and delta is 0: without a spare member all weigh the same")]
+    NoSpare,
+    /// In the Byzantine model, `2f` members are heavy.
+    #[error("names {0} consenters: 2f of them are heavy, an even number")]
+    OddHeavy(usize),
+    /// A heavy member is named twice.
+    #[error("names consenter {0} twice")]
+    HeavyTwice(u32),
+    /// A leader is named twice.
+    #[error("names consenter {0} twice")]
+    LeaderTwice(u32),
+    /// More leaders than a group can have members.
+    #[error("names more than {IDS_MAX} consenters")]
+    TooManyLeaders,
+    /// More heavy and spare members than a group can have.
+    #[error("with delta there are more than {IDS_MAX} consenters, which is the most a group can have")]
+    TooManyHeavy,
+    /// In the crash model one reply is trusted, so it must be of a decided batch.
+    #[error(
+        "is for members that may lie: with fault_model crash a block is believed from one node, which must have decided it"
+    )]
+    TentativeCrash,
+}
+
+/// The first setting in which two groups differ.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    key: &'static str,
+    here: String,
+    there: String,
+}
+
+/// The settings of groups from before there were any. They are not part of a group's id.
+pub const PLAIN: GroupSettings = GroupSettings {
+    fault_model: FaultModel::Byzantine,
+    delta: 0,
+    heavy: BTreeSet::new(),
+    leaders: Vec::new(),
+    window: 1,
+    tentative: false,
+};
+
+impl Default for GroupSettings {
+    fn default() -> Self {
+        Self { window: Limits::default().instances_open_max, ..PLAIN }
+    }
+}
+
+impl TryFrom<WrittenSettings> for GroupSettings {
+    type Error = SettingsFlaw;
+
+    fn try_from(written: WrittenSettings) -> Result<Self, SettingsFlaw> {
+        let usual = Self::default();
+        let heavy = written.heavy.unwrap_or_default();
+        let settings = Self {
+            fault_model: written.fault_model.unwrap_or_default(),
+            delta: written.delta.unwrap_or(usual.delta),
+            leaders: written.leaders.unwrap_or_default(),
+            window: written.window.unwrap_or(usual.window),
+            tentative: written.tentative.unwrap_or(usual.tentative),
+            heavy: heavy.iter().copied().collect(),
+        };
+        if let Some(twice) = first_repeated(&heavy) {
+            return Err(SettingsFlaw::HeavyTwice(twice));
+        }
+        settings.check()?;
+        Ok(settings)
+    }
+}
+
+impl From<GroupSettings> for WrittenSettings {
+    fn from(settings: GroupSettings) -> Self {
+        Self {
+            fault_model: Some(settings.fault_model),
+            delta: Some(settings.delta),
+            heavy: Some(settings.heavy.into_iter().collect()),
+            leaders: Some(settings.leaders),
+            window: Some(settings.window),
+            tentative: Some(settings.tentative),
+        }
+    }
+}
+
+impl SettingsFlaw {
+    /// The setting at fault.
+    #[must_use]
+    pub const fn key(self) -> SettingKey {
+        match self {
+            Self::Window => SettingKey::Window,
+            Self::NobodyHeavy(_) | Self::NoSpare | Self::OddHeavy(_) | Self::HeavyTwice(_) | Self::TooManyHeavy => {
+                SettingKey::Heavy
+            }
+            Self::LeaderTwice(_) | Self::TooManyLeaders => SettingKey::Leaders,
+            Self::TentativeCrash => SettingKey::Tentative,
+        }
+    }
+}
+
+impl GroupSettings {
+    /// The settings of every group before there were any.
+    #[must_use]
+    pub const fn plain() -> Self {
+        PLAIN
+    }
+
+    /// What a faulty member may do.
+    #[must_use]
+    pub const fn fault_model(&self) -> FaultModel {
+        self.fault_model
+    }
+
+    /// How many spare members there are. 0: all weigh the same.
+    #[must_use]
+    pub const fn delta(&self) -> usize {
+        self.delta
+    }
+
+    /// Ids of the members that weigh more.
+    #[must_use]
+    pub const fn heavy(&self) -> &BTreeSet<u32> {
+        &self.heavy
+    }
+
+    /// Ids of the members that lead first.
+    #[must_use]
+    pub fn leaders(&self) -> &[u32] {
+        &self.leaders
+    }
+
+    /// How many instances may be open at once.
+    #[must_use]
+    pub const fn window(&self) -> u64 {
+        self.window
+    }
+
+    /// Whether batches are executed before they are decided, where the application allows it.
+    #[must_use]
+    pub const fn is_tentative(&self) -> bool {
+        self.tentative
+    }
+
+    /// Do these change the size of quorums, or release results before a quorum has decided? An application's own
+    /// signature policies may not be made for that.
+    #[must_use]
+    pub fn concern_policies(&self) -> bool {
+        self.tentative || !self.heavy.is_empty() || self.fault_model == FaultModel::Crash
+    }
+
+    /// The faults that the weights are made for.
+    #[must_use]
+    pub fn weighted_faults(&self) -> usize {
+        match self.fault_model {
+            FaultModel::Byzantine => self.heavy.len() / 2,
+            FaultModel::Crash => self.heavy.len(),
+        }
+    }
+
+    /// The first setting in which these, those of this side, differ from those of another.
+    #[must_use]
+    pub fn difference(&self, there: &Self) -> Option<Difference> {
+        self.shown()
+            .into_iter()
+            .zip(there.shown())
+            .find_map(|((key, here), (_, there))| (here != there).then_some(Difference { key, here, there }))
+    }
+
+    /// All settings as TOML writes them: `key = value`.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let line = |(key, value): (&str, String)| match key {
+            "fault_model" => format!("{key} = \"{value}\""),
+            "heavy" => format!("{key} = {:?}", Vec::from_iter(&self.heavy)),
+            "leaders" => format!("{key} = {:?}", self.leaders),
+            _ => format!("{key} = {value}"),
+        };
+        self.shown().map(line).into()
+    }
+
+    /// All settings by name and in words.
+    fn shown(&self) -> [(&'static str, String); 6] {
+        let fault_model = match self.fault_model {
+            FaultModel::Byzantine => "byzantine",
+            FaultModel::Crash => "crash",
+        };
+        [
+            ("fault_model", fault_model.to_owned()),
+            ("delta", self.delta.to_string()),
+            ("heavy", list(&self.heavy)),
+            ("leaders", list(&self.leaders)),
+            ("window", self.window.to_string()),
+            ("tentative", self.tentative.to_string()),
+        ]
+    }
+
+    fn check(&self) -> Result<(), SettingsFlaw> {
+        if !(1..=INSTANCES_OPEN_MAX as u64).contains(&self.window) {
+            return Err(SettingsFlaw::Window);
+        }
+        match (self.delta, self.heavy.len()) {
+            (0, 0) => {}
+            (0, _) => return Err(SettingsFlaw::NoSpare),
+            (delta, 0) => return Err(SettingsFlaw::NobodyHeavy(delta)),
+            (_, odd) if self.fault_model == FaultModel::Byzantine && odd % 2 == 1 => {
+                return Err(SettingsFlaw::OddHeavy(odd));
+            }
+            _ => {}
+        }
+        if self.heavy.len().saturating_add(self.delta) > IDS_MAX {
+            return Err(SettingsFlaw::TooManyHeavy);
+        }
+        if self.leaders.len() > IDS_MAX {
+            return Err(SettingsFlaw::TooManyLeaders);
+        }
+        if let Some(twice) = first_repeated(&self.leaders) {
+            return Err(SettingsFlaw::LeaderTwice(twice));
+        }
+        if self.tentative && self.fault_model == FaultModel::Crash {
+            return Err(SettingsFlaw::TentativeCrash);
+        }
+        Ok(())
+    }
+}
+
+/// As it is written.
+impl fmt::Display for SettingKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Heavy => "heavy",
+            Self::Leaders => "leaders",
+            Self::Window => "window",
+            Self::Tentative => "tentative",
+        })
+    }
+}
+
+/// For a log line or a table. Settings with their plain values are omitted.
+impl fmt::Display for GroupSettings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "window {}", self.window)?;
+        if !self.heavy.is_empty() {
+            write!(formatter, "; delta {}, heavy {}", self.delta, list(&self.heavy))?;
+        }
+        if !self.leaders.is_empty() {
+            write!(formatter, "; led first by {}", list(&self.leaders))?;
+        }
+        if self.tentative {
+            formatter.write_str("; tentative")?;
+        }
+        if self.fault_model == FaultModel::Crash {
+            formatter.write_str("; crash faults only")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.between("here", "there"))
+    }
+}
+
+impl Difference {
+    /// In words, with names for the two sides.
+    #[must_use]
+    pub fn between(&self, here: &str, there: &str) -> String {
+        format!("`{}` is {} {here} and {} {there}", self.key, self.here, self.there)
+    }
+}
+
+fn list<'a>(ids: impl IntoIterator<Item = &'a u32>) -> String {
+    let ids: Vec<String> = ids.into_iter().map(u32::to_string).collect();
+    if ids.is_empty() { "nobody".to_owned() } else { ids.join(", ") }
+}
+
+fn first_repeated(ids: &[u32]) -> Option<u32> {
+    let mut seen = BTreeSet::new();
+    ids.iter().copied().find(|id| !seen.insert(*id))
+}
+
+/// The most members that a group can have.
+const IDS_MAX: usize = crate::quorum::REPLICAS_MAX;
