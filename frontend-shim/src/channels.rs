@@ -11,6 +11,7 @@ mod level;
 mod outage;
 pub mod room;
 pub mod settings;
+mod trace_trail;
 pub mod traffic;
 mod trust;
 
@@ -40,6 +41,7 @@ use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
 use crate::extras::{Extras, ExtrasGuard, Recorders};
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL};
+use crate::traces::{self, Tracer};
 
 /// All channels of this process. Clones share them.
 #[derive(Clone, Debug)]
@@ -96,6 +98,7 @@ pub struct Channel {
     /// Shared with the registry.
     revision: watch::Sender<u64>,
     room: Room,
+    tracer: Option<Tracer>,
 }
 
 /// What a channel can do for clients now.
@@ -202,6 +205,7 @@ impl Channels {
             traffic: ChannelTraffic::default(),
             revision: self.registry.revision.clone(),
             room: self.registry.room.clone(),
+            tracer: self.tracer().cloned(),
         });
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
         let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
@@ -216,6 +220,9 @@ impl Channels {
         raise(&self.registry.revision);
         if let Some(log) = self.audit() {
             AuditTrail::start(&channel, log);
+        }
+        if let Some(tracer) = self.tracer() {
+            trace_trail::start(&channel, tracer);
         }
         Ok(channel)
     }
@@ -241,6 +248,10 @@ impl Channels {
     #[must_use]
     pub fn audit(&self) -> Option<&AuditLog> {
         self.registry.recorders.audit.as_ref()
+    }
+
+    pub(crate) fn tracer(&self) -> Option<&Tracer> {
+        self.registry.recorders.tracer.as_ref()
     }
 
     /// The number that [`Channels::watch_revision`] follows.
@@ -376,6 +387,21 @@ impl Channel {
     #[must_use]
     pub const fn traffic(&self) -> &ChannelTraffic {
         &self.traffic
+    }
+
+    /// Tells traces that the decision which completes this block is known here.
+    pub fn trace_decided(&self, number: u64) {
+        self.trace_block(number, traces::Stage::Decided);
+    }
+
+    pub(crate) fn trace_delivered(&self, number: u64) {
+        self.trace_block(number, traces::Stage::Delivered);
+    }
+
+    fn trace_block(&self, number: u64, stage: traces::Stage) {
+        if let Some(tracer) = &self.tracer {
+            tracer.on_block(&self.id, number, stage);
+        }
     }
 
     /// The ledger that stores its blocks.

@@ -5,6 +5,7 @@
 use std::io;
 
 use crate::audit::{AuditGuard, AuditLog, AuditSettings};
+use crate::traces::{ExporterGuard, TraceSettings, Tracer};
 
 /// What a process does besides ordering. By default, nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,23 +13,28 @@ use crate::audit::{AuditGuard, AuditLog, AuditSettings};
 pub struct Extras {
     /// Where it keeps an audit log.
     pub audit: Option<AuditSettings>,
+    /// Where it exports traces, if anywhere.
+    pub traces: TraceSettings,
 }
 
 /// The running extras, as the parts of the process use them.
 #[derive(Debug, Default)]
 pub(crate) struct Recorders {
     pub(crate) audit: Option<AuditLog>,
+    pub(crate) tracer: Option<Tracer>,
 }
 
 /// Ends the extras when it is dropped. That blocks the thread for a moment, while their last records leave.
 #[derive(Debug)]
 pub struct ExtrasGuard {
     _audit: Option<AuditGuard>,
+    _exporter: Option<ExporterGuard>,
 }
 
 impl Extras {
     pub(crate) fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
         let (audit, _audit) = self.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
-        Ok((Recorders { audit }, ExtrasGuard { _audit }))
+        let (tracer, _exporter) = Tracer::start(&self.traces)?.unzip();
+        Ok((Recorders { audit, tracer }, ExtrasGuard { _audit, _exporter }))
     }
 }

@@ -16,5 +16,6 @@ pub mod limits;
 pub mod links;
 pub mod process;
 pub mod release;
+pub mod traces;
 
 pub use deprecated::*;

@@ -21,7 +21,7 @@ use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
-use crate::process::{Process, read_log, tail, wait_until_ready};
+use crate::process::{Process, Variables, read_log, tail, wait_until_ready};
 use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
@@ -30,6 +30,7 @@ pub struct Network {
     site: Site,
     folder: TempDir,
     nodes: BTreeMap<NodeId, Process>,
+    variables: BTreeMap<NodeId, Variables>,
     has_failed: bool,
     _alone: OwnedMutexGuard<()>,
 }
@@ -88,7 +89,7 @@ impl Network {
             accesses.insert(id, access);
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
-        Ok(Self { site, folder, nodes: BTreeMap::new(), has_failed: false, _alone: alone })
+        Ok(Self { site, folder, nodes: BTreeMap::new(), variables: BTreeMap::new(), has_failed: false, _alone: alone })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -133,6 +134,11 @@ impl Network {
         Ok(fs::write(&file, toml::to_string(&config)?)?)
     }
 
+    /// From its next start on, a node has these variables too.
+    pub fn set_variables(&mut self, id: NodeId, variables: &[(&str, &str)]) {
+        self.variables.entry(id).or_default().set(variables);
+    }
+
     /// Starts a node, for the first time or again.
     ///
     /// # Errors
@@ -146,7 +152,8 @@ impl Network {
             bail!("node {id} runs");
         }
         let (config, log) = (self.file(id, "node.toml"), self.file(id, "node.log"));
-        self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, &config, &log)?);
+        let variables = self.variables.entry(id).or_default();
+        self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, variables, &config, &log)?);
         Ok(())
     }
 

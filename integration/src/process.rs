@@ -1,5 +1,6 @@
 //! A child process that a test can signal or await.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,16 @@ pub struct Process {
     child: Child,
 }
 
+/// What a process has in its environment, besides that of this one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    pub(crate) fn set(&mut self, variables: &[(&str, &str)]) {
+        self.0.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+    }
+}
+
 impl Process {
     /// Starts `command`; what it prints is appended to `log`.
     ///
@@ -32,13 +43,25 @@ impl Process {
     }
 
     /// Starts `program` as `node --config FILE`.
-    pub(crate) fn start_node(name: &str, program: &Path, config: &Path, log: &Path) -> anyhow::Result<Self> {
-        Self::start(name, Command::new(program).arg("node").arg("--config").arg(config), log)
+    pub(crate) fn start_node(
+        name: &str,
+        program: &Path,
+        variables: &Variables,
+        config: &Path,
+        log: &Path,
+    ) -> anyhow::Result<Self> {
+        Self::start(name, Command::new(program).envs(&variables.0).arg("node").arg("--config").arg(config), log)
     }
 
     /// Starts `program` as a standalone frontend.
-    pub(crate) fn start_frontend(name: &str, program: &Path, config: &Path, log: &Path) -> anyhow::Result<Self> {
-        Self::start(name, Command::new(program).arg("--config").arg(config), log)
+    pub(crate) fn start_frontend(
+        name: &str,
+        program: &Path,
+        variables: &Variables,
+        config: &Path,
+        log: &Path,
+    ) -> anyhow::Result<Self> {
+        Self::start(name, Command::new(program).envs(&variables.0).arg("--config").arg(config), log)
     }
 
     /// Its name in error messages.

@@ -13,7 +13,7 @@ use crate::binary::frontend_shim;
 use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
-use crate::process::Process;
+use crate::process::{Process, Variables};
 use crate::site::{NodeAccess, Site};
 
 /// The frontend; it is killed when this is dropped.
@@ -22,6 +22,7 @@ pub struct StandaloneFrontend {
     process: Option<Process>,
     folder: TempDir,
     port: u16,
+    variables: Variables,
 }
 
 impl StandaloneFrontend {
@@ -53,9 +54,14 @@ impl StandaloneFrontend {
         let (folder, port) = (temporary_folder()?, free_ports(2)?);
         fs::write(folder.path().join("genesis.block"), genesis)?;
         fs::write(folder.path().join("frontend.toml"), configuration(orderer, port))?;
-        let mut frontend = Self { process: None, folder, port };
+        let mut frontend = Self { process: None, folder, port, variables: Variables::default() };
         frontend.restart_by(program)?;
         Ok(frontend)
+    }
+
+    /// From its next start on, it has these variables too.
+    pub fn set_variables(&mut self, variables: &[(&str, &str)]) {
+        self.variables.set(variables);
     }
 
     /// SIGKILL if it runs, and a new start in the same folder.
@@ -71,7 +77,7 @@ impl StandaloneFrontend {
             process.kill()?;
         }
         let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));
-        self.process = Some(Process::start_frontend("frontend-shim", program, &config, &log)?);
+        self.process = Some(Process::start_frontend("frontend-shim", program, &self.variables, &config, &log)?);
         Ok(())
     }
 

@@ -36,7 +36,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::in_order::InOrder;
-use self::validator::{Validation, Validator};
+use self::validator::{Job, Validation, Validator};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
@@ -48,6 +48,7 @@ use crate::audit::{Answer, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
+use crate::traces::{CallTracer, OpenTrace};
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
 #[derive(Clone)]
@@ -67,7 +68,7 @@ pub struct BroadcastHandler {
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
-    validating: BatchQueue<Bytes, Validation>,
+    validating: BatchQueue<Job, Validation>,
 }
 
 impl From<ValidationPool> for Lane {
@@ -132,6 +133,7 @@ impl BroadcastHandler {
             handler: self,
             authorisation,
             caller: None,
+            tracer: None,
             envelopes: Some(envelopes),
             entering: None,
             validated: InOrder::Empty,
@@ -145,37 +147,45 @@ impl BroadcastHandler {
     }
 
     /// The refusal that the size filter would give.
-    fn refuse_length(&self, bytes: usize, bytes_max: usize) -> BoxFuture<'static, Validated> {
+    fn refuse_length(&self, bytes: usize, bytes_max: usize, mut trace: Traced) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
-        self.refuse_unread(Refusal::new(Status::BadRequest, info))
+        trace.as_deref_mut().and_then(OpenTrace::on_ready);
+        self.refuse_unread(Refusal::new(Status::BadRequest, info), trace)
     }
 
-    fn refuse_unread(&self, refusal: Refusal) -> BoxFuture<'static, Validated> {
+    fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
         let with = CountedWith::Unknown(self.counters.clone());
-        let handling = Handling { with, header_type: None, times: BroadcastTimes::default() };
+        let handling = Handling { with, header_type: None, times: BroadcastTimes::default(), trace };
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None }))
     }
 
     /// Validates an envelope as soon as there is room, or refuses it while its client can still try another orderer.
     /// Until then it counts as under way.
-    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay, deadline: Instant) -> Entering {
+    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay, deadline: Instant, trace: Traced) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let room = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
             drop(under_way);
             Some(match room {
-                Ok(room) => handler.validate(room?, bytes, deadline),
-                Err(_) => handler.refuse_unread(SubmitError::Overloaded.into()),
+                Ok(room) => handler.validate(room?, bytes, deadline, trace),
+                Err(_) => handler.refuse_unread(SubmitError::Overloaded.into(), trace),
             })
         }))
     }
 
     /// Validates an envelope, even if the future is dropped.
-    fn validate(&self, room: OwnedSemaphorePermit, bytes: Bytes, deadline: Instant) -> BoxFuture<'static, Validated> {
+    fn validate(
+        &self,
+        room: OwnedSemaphorePermit,
+        bytes: Bytes,
+        deadline: Instant,
+        mut trace: Traced,
+    ) -> BoxFuture<'static, Validated> {
         let validator =
             Validator { channels: self.channels.clone(), timing: self.timing.clone(), signer: self.signer.clone() };
         let began = Instant::now();
-        let validating = self.lane(bytes.len()).validating.run(room, bytes, move |batch| validator.validate(batch));
+        let (lane, subject) = (self.lane(bytes.len()), trace.as_deref_mut().and_then(OpenTrace::on_ready));
+        let validating = lane.validating.run(room, Job { bytes, subject }, move |batch| validator.validate(batch));
         let counters = self.counters.clone();
         Box::pin(async move {
             let finishing = async {
@@ -192,8 +202,14 @@ impl BroadcastHandler {
             };
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
+            if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
+                match what {
+                    Admissible::Ordinary(order) => trace.on_admitted(channel.id(), order.envelope()),
+                    Admissible::Update(wrapped) => trace.on_admitted(channel.id(), wrapped.update.signature()),
+                }
+            }
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, handling: Handling { with, header_type, times }, entry }
+            Validated { verdict, handling: Handling { with, header_type, times, trace }, entry }
         })
     }
 
@@ -217,12 +233,15 @@ impl BroadcastHandler {
     }
 }
 
-/// The labels and times for an envelope's metrics.
+/// The labels and times for an envelope's metrics, and its trace.
 struct Handling {
     with: CountedWith,
     header_type: Option<i32>,
     times: BroadcastTimes,
+    trace: Traced,
 }
+
+type Traced = Option<Box<OpenTrace>>;
 
 struct Validated {
     /// With the deadline of its answer.
@@ -248,6 +267,7 @@ pub struct Answers<R, E> {
     authorisation: Authorisation,
     /// Whom the audit log names for the stream's config updates. Without one they get no entry here.
     caller: Option<Arc<Caller>>,
+    tracer: Option<CallTracer>,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no room for it.
@@ -265,6 +285,10 @@ impl<R, E> Answers<R, E> {
         Self { caller, ..self }
     }
 
+    pub(crate) fn traced_by(self, tracer: Option<CallTracer>) -> Self {
+        Self { tracer, ..self }
+    }
+
     fn begin_call(&self, mut entry: Entry, is_valid: bool) -> Option<Box<Call>> {
         entry.caller = Some(self.caller.clone()?);
         Some(Box::new(self.handler.channels.audit()?.begin_update(is_valid, entry)))
@@ -280,18 +304,19 @@ where
     fn read(&mut self, cx: &mut Context<'_>) {
         while self.poll_entering(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
         {
-            let (bytes, under_way) = match self.poll_envelope(cx) {
-                Some(Received::Whole(bytes, under_way)) => (bytes, under_way),
-                Some(Received::TooLong { bytes, bytes_max }) => {
-                    self.validated.push_back(self.handler.refuse_length(bytes, bytes_max));
+            let Some(received) = self.poll_envelope(cx) else { return };
+            let trace = self.tracer.as_ref().and_then(CallTracer::begin);
+            let (bytes, under_way) = match received {
+                Received::Whole(bytes, under_way) => (bytes, under_way),
+                Received::TooLong { bytes, bytes_max } => {
+                    self.validated.push_back(self.handler.refuse_length(bytes, bytes_max, trace));
                     continue;
                 }
-                None => return,
             };
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.validated.push_back(self.handler.validate(room, bytes, deadline)),
-                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way, deadline)),
+                Some(room) => self.validated.push_back(self.handler.validate(room, bytes, deadline, trace)),
+                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way, deadline, trace)),
             }
         }
     }
@@ -378,6 +403,9 @@ where
         };
         if let Some(mut call) = call {
             call.answered(Answer::new(status.as_str_name(), &info), status == Status::Success);
+        }
+        if let Some(mut trace) = handling.trace {
+            trace.on_answered(status);
         }
         self.handler.counters.on_broadcast_answered(status);
         handling.with.on_broadcast_answered(handling.header_type, status, handling.times);

@@ -213,6 +213,7 @@ impl Service {
         };
         let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
+        let tracer = self.channels.tracer().map(|tracer| tracer.of_call(request.headers()));
         let messages =
             Messages::new(request.into_body(), bounds, connection.sender.clone(), Arc::clone(&self.messages));
         let messages = messages.inspect_ok(move |_| received.on_received());
@@ -225,7 +226,7 @@ impl Service {
                     None => messages.right_stream(),
                 };
                 let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
-                let mut answers = Box::new(answers.called_by(self.caller.clone()));
+                let mut answers = Box::new(answers.called_by(self.caller.clone()).traced_by(tracer));
                 // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered soon.
                 let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
                     Poll::Pending if !answers.owes_answer() => Poll::Ready(None),

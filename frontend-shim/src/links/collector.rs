@@ -187,6 +187,9 @@ impl Collector {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
         if let Phase::Tallying(tally) = &mut self.phase {
+            if self.group.view().is_any_correct(pushes.iter().map(|(replica, _)| *replica).collect()) {
+                self.channel.trace_decided(self.number);
+            }
             let report =
                 |replica, misbehaviour, what: &str| report(&self.inbox, self.number, replica, misbehaviour, what);
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));

@@ -25,6 +25,7 @@ use self::file::Written;
 use crate::admission::authentication::Authentication;
 use crate::extras::Extras;
 use crate::identity::local_msp::LocalMsp;
+use crate::traces::TraceSettings;
 
 /// The resolved settings of a standalone frontend.
 #[derive(Debug)]
@@ -97,7 +98,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Like [`Settings::load`], and also gives what [`Settings`] has no field for.
+    /// Like [`Settings::load`], and also gives what [`Settings`] has no field for, from the file and the environment.
     ///
     /// # Errors
     /// See [`Settings::load`].
@@ -109,7 +110,7 @@ impl Settings {
             source: toml::de::Error::custom(error).into(),
         })?;
         let audit = written.audit.take().map(|audit| audit.resolve(path));
-        Ok((written.resolve(path)?, Extras { audit }))
+        Ok((written.resolve(path)?, Extras { audit, traces: TraceSettings::from_environment() }))
     }
 }
 

@@ -15,6 +15,7 @@ use crate::audit::AuditReport;
 use crate::channels::Channels;
 use crate::channels::settings::ChannelSettings;
 pub use crate::channels::traffic::{Counters, CountersReport};
+use crate::traces::TraceReport;
 
 /// One channel in a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,13 +66,21 @@ impl StatusReport {
         self.sections.get(AuditReport::SECTION).and_then(|section| Vec::deserialize(section).ok()).unwrap_or_default()
     }
 
-    /// A report of the channels and counters, with no section but that of the audit log.
+    /// The state of the export of traces, if the process has one.
+    #[must_use]
+    pub fn traces(&self) -> Option<TraceReport> {
+        TraceReport::deserialize(self.sections.get(TraceReport::SECTION)?).ok()
+    }
+
+    /// A report of the channels and counters, with the sections that a node and a standalone frontend share.
     #[must_use]
     pub fn of(channels: &Channels, counters: &Counters) -> Self {
         let audit = channels.audit().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
         let settings: Vec<_> = channels.list().iter().filter_map(|channel| channel.settings()).collect();
         let settings = serde_json::to_value(&settings).ok().filter(|_| !settings.is_empty());
-        let sections = [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings)];
+        let traces = channels.tracer().map(|tracer| serde_json::to_value(tracer.report()).unwrap_or_default());
+        let sections =
+            [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings), (TraceReport::SECTION, traces)];
         let channels = channels.list().into_iter().map(|channel| {
             let heights = *channel.ledger().watch().borrow();
             ChannelReport {

@@ -28,7 +28,8 @@ pub(super) async fn restart(run: &mut DevRun) -> anyhow::Result<()> {
     }
     for frontend in &mut run.file.frontends {
         let program = binary::beside("frontend-shim")?;
-        let process = Process::start_frontend(&frontend.name, &program, &frontend.config, &frontend.log)?;
+        let process =
+            Process::start_frontend(&frontend.name, &program, &Default::default(), &frontend.config, &frontend.log)?;
         frontend.pid = process.id();
         run.processes.push(process);
     }

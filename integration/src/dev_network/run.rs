@@ -97,7 +97,7 @@ impl Drop for DevRun {
 
 /// Starts a node of a measured network again, as `dev` had started it.
 pub(crate) fn restart_node(node: &NodeEntry) -> anyhow::Result<Process> {
-    Process::start_node(&node.name, &binary::beside("orderer-node")?, &node.config, &node.log)
+    Process::start_node(&node.name, &binary::beside("orderer-node")?, &Default::default(), &node.config, &node.log)
 }
 
 /// A temporary folder for a measured network, in `parent` if `--dir` names one.

@@ -19,4 +19,5 @@ mod session_numbers;
 mod settings;
 mod stages;
 mod standalone_frontend;
+mod traces;
 mod unix_socket;

@@ -28,6 +28,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 
 use frontend_shim::extras::Extras;
+use frontend_shim::traces::TraceSettings;
 use input_files::yaml::{self, NotYaml};
 
 use self::collect::Collection;
@@ -80,6 +81,7 @@ pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result
     let (loaded, settings) = load_checked(environment, working_dir)?;
     let mut extras = Extras::default();
     extras.audit = resolve::audit(&settings)?;
+    extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
     Ok((loaded, extras))
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use blockcutter::Verification;
 use frontend_shim::extras::Extras;
 use frontend_shim::process::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
+use frontend_shim::traces::TraceSettings;
 use input_files::toml::TomlError;
 use input_files::unknown_key;
 use replica_host::journal::Durability;
@@ -96,11 +97,13 @@ impl Config {
     }
 
     /// As [`Config::load_and_check`], and gives the extras for [`crate::programs::node_with_extras`].
+    /// Those of traces come from the environment.
     ///
     /// # Errors
     /// As [`Config::load`], and a file that the node needs and cannot open.
     pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
-        let (config, extras) = resolve(&read(path)?, path)?;
+        let (config, mut extras) = resolve(&read(path)?, path)?;
+        extras.traces = TraceSettings::from_environment();
         for file in needed_files(&config) {
             input_files::check_readable(file.path)
                 .map_err(|error| Place { path }.wrong(file.toml_key, format!("cannot read {error}")))?;

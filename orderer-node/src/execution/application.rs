@@ -404,6 +404,7 @@ impl Application {
             return Ok(());
         }
         channel.served.traffic().production().on_block(&block, epoch, Instant::now().into_std());
+        channel.served.trace_decided(block.header.number);
         let job = SigningJob { block, channel, finality: Finality::Decided };
         self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))
     }

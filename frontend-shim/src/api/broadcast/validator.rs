@@ -12,6 +12,7 @@ use crate::admission::pool::ValidationPool;
 use crate::admission::{Admissible, Admitted, Judged, Rules, Signer, judge_all};
 use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
+use crate::traces::{Subject, SubjectSlot};
 
 /// What the threads of a pool validate envelopes with.
 #[derive(Clone)]
@@ -20,6 +21,25 @@ pub(super) struct Validator {
     pub(super) timing: Timing,
     /// Signs the results of config updates, in this pool. A token may take seconds for that.
     pub(super) signer: Option<(Signer, ValidationPool)>,
+}
+
+/// An envelope that is to be validated.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub(super) bytes: Bytes,
+    /// If it is traced.
+    pub(super) subject: Option<SubjectSlot>,
+}
+
+impl Job {
+    fn begin(self) -> Bytes {
+        if let Some(slot) = self.subject
+            && let Some(subject) = Subject::of(self.bytes.clone())
+        {
+            slot.get_or_init(|| subject);
+        }
+        self.bytes
+    }
 }
 
 /// The result for one envelope of a batch.
@@ -34,7 +54,8 @@ pub(super) type Audited = (Judged, Option<Box<Entry>>);
 
 impl Validator {
     /// Keeps the order of the envelopes.
-    pub(super) fn validate(&self, envelopes: Vec<Bytes>) -> Vec<Validation> {
+    pub(super) fn validate(&self, jobs: Vec<Job>) -> Vec<Validation> {
+        let envelopes: Vec<Bytes> = jobs.into_iter().map(Job::begin).collect();
         // Without a signer, a config update is refused as soon as its type is known.
         let results = self.validate_with(envelopes.clone(), None);
         let finish = |(result, bytes): (Judged, Bytes)| match &self.signer {

@@ -131,6 +131,7 @@ impl BlockRange {
         self.is_done = self.next == self.stop;
         self.next += 1;
         self.channel.traffic().on_block_sent();
+        self.channel.trace_delivered(stored.number);
         // A config block is needed whole: its readers verify what follows by it.
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));

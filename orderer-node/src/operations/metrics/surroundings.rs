@@ -66,6 +66,17 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Log entries written.",
         levels().map(|(level, _, written)| Sample::new(written).label("level", level)),
     );
+    let traces = snapshot.node.client_side.traces();
+    families.counter(
+        "ordering_trace_spans_exported",
+        "Spans that the collector of traces has taken.",
+        traces.iter().map(|it| Sample::new(it.exported)),
+    );
+    families.counter(
+        "ordering_trace_spans_dropped",
+        "Spans that found no room, or that the collector did not take.",
+        traces.iter().map(|it| Sample::new(it.dropped)),
+    );
     let audit = snapshot.node.client_side.audit();
     families.counter(
         "ordering_audit_entries_written",

@@ -90,6 +90,9 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
             line(out, format_args!("NOT READY: {}: {reason}", part.component));
         }
     }
+    if let Some(failure) = report.traces().and_then(|traces| traces.failure) {
+        line(out, format_args!("TRACES cannot be exported: {failure}"));
+    }
     for audit in report.audit() {
         if let Some(failure) = &audit.failure {
             line(out, format_args!("AUDIT LOG of {} cannot be written: {failure}", audit.log));

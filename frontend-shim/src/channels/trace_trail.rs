@@ -1,0 +1,59 @@
+//! Tells the tracer which envelopes each newly certified block of a channel holds.
+//!
+//! It reads the ledger, so it sees a block however that came here, and ordering does no work for it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use fabric_channel::ConfigContent;
+use fabric_proto::Envelope;
+use fabric_proto::common::BlockData;
+use prost::Message as _;
+
+use super::{Channel, ChannelState};
+use crate::traces::Tracer;
+
+/// Follows a channel that has just been added, until it is removed or the tracer is closed.
+pub(super) fn start(channel: &Arc<Channel>, tracer: &Tracer) {
+    let following = follow(Arc::clone(channel), tracer.clone(), channel.ledger().certified_height());
+    tokio::spawn(tracer.closed().clone().run_until_cancelled_owned(following));
+}
+
+async fn follow(channel: Arc<Channel>, tracer: Tracer, mut next: u64) {
+    let (mut heights, mut states) = (channel.ledger().watch_certified(), channel.watch_state());
+    loop {
+        tokio::select! {
+            // The block that removes this node from the channel has a trace too.
+            biased;
+            _ = heights.wait_for(|height| *height > next) => {}
+            _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
+        }
+        let (height, at) = (*heights.borrow(), Instant::now());
+        let numbers = next.max(height.saturating_sub(BLOCKS_BEHIND_MAX))..height;
+        let (channel, tracer) = (Arc::clone(&channel), tracer.clone());
+        let reading = move || {
+            for number in numbers {
+                tracer.on_certified(channel.id(), number, &marks(&channel, number).unwrap_or_default(), at);
+            }
+        };
+        if tokio::task::spawn_blocking(reading).await.is_err() {
+            return;
+        }
+        next = height;
+    }
+}
+
+/// A config block is known by the signature of its update, which stays the same however often that is wrapped.
+fn marks(channel: &Channel, number: u64) -> Option<Vec<Bytes>> {
+    let stored = channel.ledger().read(number).ok()??;
+    let entries = BlockData::decode(stored.data()).ok()?.data;
+    if !stored.config {
+        return Some(entries);
+    }
+    let wrapped = Envelope::decode(entries.first()?.clone()).ok()?;
+    Some(vec![ConfigContent::decode(wrapped.data()).ok()?.last_update?.signature])
+}
+
+/// A node that catches up does not read all blocks again for the sake of traces.
+const BLOCKS_BEHIND_MAX: u64 = 256;

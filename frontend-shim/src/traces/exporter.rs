@@ -1,0 +1,114 @@
+//! The thread that sends finished traces to the collector, one request at a time.
+
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use replica_host::log::pace::LogPace;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::collector::{Collector, Connection};
+use super::{Tracer, otlp};
+
+/// Ends the exporter when it is dropped, and waits a moment for the last traces to leave.
+#[derive(Debug)]
+pub(crate) struct ExporterGuard {
+    closed: CancellationToken,
+    /// Disconnects when the thread has ended. The lock only makes the guard `Sync`.
+    ended: std::sync::Mutex<mpsc::Receiver<()>>,
+}
+
+impl Drop for ExporterGuard {
+    fn drop(&mut self) {
+        self.closed.cancel();
+        let _ = self.ended.get_mut().map(|ended| ended.recv_timeout(CLOSE_TIME_MAX));
+    }
+}
+
+/// The thread has its own runtime, so it takes no turn from ordering, and outlasts the runtime of the process.
+pub(super) fn start(
+    tracer: Tracer,
+    collector: Collector,
+    resource: Vec<(String, String)>,
+) -> io::Result<ExporterGuard> {
+    let ((running, ended), closed) = (mpsc::channel(), tracer.closed().clone());
+    let mut exporter = Exporter { tracer, collector, resource, connection: None, pace: LogPace::default() };
+    thread::Builder::new().name("traces".into()).spawn(move || {
+        let _running = running;
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                runtime.block_on(exporter.run());
+                // A name may still be looked up.
+                runtime.shutdown_background();
+            }
+            Err(error) => exporter.on_failure(error.to_string()),
+        }
+    })?;
+    Ok(ExporterGuard { closed, ended: ended.into() })
+}
+
+struct Exporter {
+    tracer: Tracer,
+    collector: Collector,
+    resource: Vec<(String, String)>,
+    connection: Option<Connection>,
+    pace: LogPace,
+}
+
+impl Exporter {
+    async fn run(&mut self) {
+        let closed = self.tracer.closed().clone();
+        while closed.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
+            self.export_finished().await;
+        }
+        self.tracer.table().finish_all();
+        let _ = timeout(CLOSE_TIME_MAX, self.export_finished()).await;
+    }
+
+    /// Goes on while whole batches wait, and the collector takes them.
+    async fn export_finished(&mut self) {
+        let mut expire_due = Instant::now();
+        loop {
+            let now = Instant::now();
+            if now >= expire_due {
+                self.tracer.table().expire(now);
+                expire_due = now + INTERVAL;
+            }
+            let traces = self.tracer.table().take_finished(BATCH_TRACES_MAX);
+            let spans: Vec<_> = traces.iter().flat_map(|trace| otlp::spans(trace, || self.tracer.random())).collect();
+            let count = spans.len() as u64;
+            if count == 0 {
+                return;
+            }
+            match self.collector.export(&mut self.connection, otlp::request(&self.resource, spans)).await {
+                Ok(response) => {
+                    let (rejected, mut counts) = (otlp::rejected(&response).min(count), self.tracer.counts());
+                    counts.exported += count - rejected;
+                    counts.dropped += rejected;
+                    counts.failure = None;
+                }
+                Err(error) => {
+                    self.tracer.counts().dropped += count;
+                    return self.on_failure(format!("{}: {error:#}", self.collector.address));
+                }
+            }
+            if traces.len() < BATCH_TRACES_MAX {
+                return;
+            }
+        }
+    }
+
+    fn on_failure(&self, why: String) {
+        if self.pace.due().is_some() {
+            tracing::warn!("traces cannot be exported: {why}");
+        }
+        self.tracer.counts().failure = Some(why);
+    }
+}
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// With the longest names, a request has 2.2 MiB. Servers of gRPC take 4 MiB by default.
+const BATCH_TRACES_MAX: usize = 256;
+/// A collector that hangs must not keep the process from ending.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

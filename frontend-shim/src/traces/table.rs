@@ -1,0 +1,163 @@
+//! Joins the traces of answered envelopes with their blocks, whichever comes first.
+//!
+//! It knows blocks only by what they hold. So it does not matter which frontend submitted an envelope, how often it was
+//! wrapped or submitted, or which group ordered it.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::trace::{Stage, Trace};
+
+/// A hash of an envelope and its channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct EnvelopeKey(pub(super) u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct BlockKey {
+    /// A hash of the name.
+    pub(super) channel: u64,
+    pub(super) number: u64,
+}
+
+/// Traces that move between lists under the lock, and so are boxed.
+type Traces = VecDeque<Box<Trace>>;
+
+/// The traces are bounded by their room, the rest by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    without_block: HashMap<EnvelopeKey, Traces>,
+    blocks: HashMap<BlockKey, Block>,
+    /// Oldest first.
+    block_order: VecDeque<BlockKey>,
+    /// The envelopes of the newest blocks, traced or not: a copy may still arrive.
+    envelopes: HashMap<EnvelopeKey, BlockKey>,
+    envelope_order: VecDeque<EnvelopeKey>,
+    finished: Traces,
+}
+
+#[derive(Debug, Default)]
+struct Block {
+    decided: Option<Instant>,
+    certified: Option<Instant>,
+    delivered: Option<Instant>,
+    undelivered: Traces,
+}
+
+impl Table {
+    /// Takes the trace of an answered envelope. Without a key, no block is expected.
+    pub(super) fn take(&mut self, trace: Box<Trace>, envelope: Option<EnvelopeKey>) {
+        let Some(envelope) = envelope else { return self.finished.push_back(trace) };
+        match self.envelopes.get(&envelope) {
+            Some(block) => self.place(trace, *block),
+            None => self.without_block.entry(envelope).or_default().push_back(trace),
+        }
+    }
+
+    pub(super) fn on_block(&mut self, key: BlockKey, stage: Stage, now: Instant) {
+        if stage == Stage::Decided {
+            self.block(key).decided.get_or_insert(now);
+        // Readers of old blocks must not displace new ones.
+        } else if let Some(block) = self.blocks.get_mut(&key) {
+            block.delivered.get_or_insert(now);
+            block.undelivered.iter_mut().for_each(|trace| trace.reach(Stage::Delivered, now));
+            self.finished.extend(std::mem::take(&mut block.undelivered));
+        }
+    }
+
+    pub(super) fn on_certified(&mut self, key: BlockKey, envelopes: &[EnvelopeKey], at: Instant) {
+        let block = self.block(key);
+        // A reader may have noticed the certificate earlier.
+        block.certified.get_or_insert(block.delivered.map_or(at, |delivered| delivered.min(at)));
+        for envelope in envelopes {
+            for trace in self.without_block.remove(envelope).unwrap_or_default() {
+                self.place(trace, key);
+            }
+            if self.envelopes.insert(*envelope, key).is_none() {
+                self.envelope_order.push_back(*envelope);
+            }
+            if self.envelope_order.len() >= ENVELOPES_MAX
+                && let Some(oldest) = self.envelope_order.pop_front()
+            {
+                self.envelopes.remove(&oldest);
+            }
+        }
+    }
+
+    /// Finishes the traces that have waited too long for their block, or for a reader.
+    pub(super) fn expire(&mut self, now: Instant) {
+        let is_due = |trace: &Trace, wait| now.saturating_duration_since(trace.last_end()) >= wait;
+        self.without_block.retain(|_, traces| {
+            while traces.front().is_some_and(|oldest| is_due(oldest, BLOCK_WAIT_MAX))
+                && let Some(mut trace) = traces.pop_front()
+            {
+                trace.fail("no block with this envelope was seen in time", now);
+                self.finished.push_back(trace);
+            }
+            // Copies that keep coming must not keep the memory of those that have left.
+            traces.shrink_to(2 * traces.len());
+            !traces.is_empty()
+        });
+        for block in self.blocks.values_mut() {
+            if block.undelivered.front().is_some_and(|oldest| is_due(oldest, READER_WAIT_MAX)) {
+                self.finished.extend(std::mem::take(&mut block.undelivered));
+            }
+        }
+    }
+
+    /// Finishes all traces as they are.
+    pub(super) fn finish_all(&mut self) {
+        self.finished.extend(self.without_block.drain().flat_map(|(_, traces)| traces));
+        self.finished.extend(self.blocks.values_mut().flat_map(|block| std::mem::take(&mut block.undelivered)));
+    }
+
+    /// The oldest finished traces.
+    pub(super) fn take_finished(&mut self, count_max: usize) -> Traces {
+        self.finished.drain(..count_max.min(self.finished.len())).collect()
+    }
+
+    fn place(&mut self, mut trace: Box<Trace>, key: BlockKey) {
+        trace.block = Some(key.number);
+        let Some((certified, block)) = self.blocks.get_mut(&key).and_then(|block| Some((block.certified?, block)))
+        else {
+            // The block is so old that its times are forgotten.
+            trace.is_duplicate = true;
+            return self.finished.push_back(trace);
+        };
+        trace.is_duplicate = certified < trace.arrived;
+        // A tentative block is certified before its decision.
+        trace.reach(Stage::Decided, block.decided.map_or(certified, |decided| decided.min(certified)));
+        trace.reach(Stage::Certified, certified);
+        match block.delivered {
+            Some(delivered) => {
+                trace.reach(Stage::Delivered, delivered);
+                self.finished.push_back(trace);
+            }
+            None => block.undelivered.push_back(trace),
+        }
+    }
+
+    fn block(&mut self, key: BlockKey) -> &mut Block {
+        if !self.blocks.contains_key(&key)
+            && self.block_order.len() >= BLOCKS_MAX
+            && let Some(oldest) = self.block_order.pop_front().and_then(|oldest| self.blocks.remove(&oldest))
+        {
+            self.finished.extend(oldest.undelivered);
+        }
+        match self.blocks.entry(key) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                self.block_order.push_back(key);
+                new.insert(Block::default())
+            }
+        }
+    }
+}
+
+/// Together these take at most 10 MiB.
+pub(super) const BLOCKS_MAX: usize = 4096;
+pub(super) const ENVELOPES_MAX: usize = 65_536;
+
+pub(super) const BLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Short, because the peers may all read from other orderers.
+pub(super) const READER_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,125 @@
+//! What is recorded of one envelope: when it passed each stage.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Instant, SystemTime};
+
+use bytes::Bytes;
+use fabric_proto::Envelope;
+use fabric_proto::common::{HeaderType, Status};
+use replica_host::log::printable::truncated;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::context::{Parent, STATE_BYTES_MAX};
+
+/// What an envelope reaches, in this order. Each stage is a span, which begins where the one before it ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// There is room to validate it.
+    Ready,
+    Admitted,
+    /// Its answer is SUCCESS.
+    Held,
+    /// The decision that completes its block is known here.
+    Decided,
+    Certified,
+    /// A Deliver stream has taken its block.
+    Delivered,
+}
+
+impl Stage {
+    pub(super) const ALL: [Self; 6] =
+        [Self::Ready, Self::Admitted, Self::Held, Self::Decided, Self::Certified, Self::Delivered];
+}
+
+/// What an envelope says about itself. A stranger may have written it.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub(super) channel: Box<str>,
+    pub(super) tx_id: Box<str>,
+    pub(super) header_type: Option<HeaderType>,
+}
+
+/// Filled by the thread that validates the envelope, because decoding a hostile one takes long.
+pub(crate) type SubjectSlot = Arc<OnceLock<Subject>>;
+
+impl Subject {
+    /// `None` if the envelope does not parse.
+    pub(crate) fn of(envelope: Bytes) -> Option<Self> {
+        let envelope = Envelope::decode(envelope).ok()?;
+        Some(Self {
+            channel: truncated(envelope.channel_id(), NAME_BYTES_MAX).into(),
+            tx_id: truncated(&envelope.channel_header().tx_id, NAME_BYTES_MAX).into(),
+            header_type: HeaderType::try_from(envelope.header_type()).ok(),
+        })
+    }
+}
+
+/// The way of one envelope so far.
+#[derive(Debug)]
+pub(super) struct Trace {
+    pub(super) id: u128,
+    pub(super) parent: Option<Parent>,
+    pub(super) subject: SubjectSlot,
+    pub(super) arrived: Instant,
+    /// The same by the wall clock, which is read only once: it may jump.
+    pub(super) arrived_at: SystemTime,
+    /// The end of each stage that it has passed or failed in.
+    pub(super) ends: Vec<Instant>,
+    /// Why the last of those stages failed.
+    pub(super) failure: Option<&'static str>,
+    pub(super) answer: Option<Status>,
+    pub(super) block: Option<u64>,
+    /// Its block was certified before it arrived.
+    pub(super) is_duplicate: bool,
+    _room: OwnedSemaphorePermit,
+}
+
+impl Trace {
+    pub(super) fn begin(id: u128, parent: Option<Parent>, room: OwnedSemaphorePermit) -> Self {
+        Self {
+            id,
+            parent,
+            subject: SubjectSlot::default(),
+            arrived: Instant::now(),
+            arrived_at: SystemTime::now(),
+            ends: Vec::with_capacity(Stage::ALL.len()),
+            failure: None,
+            answer: None,
+            block: None,
+            is_duplicate: false,
+            _room: room,
+        }
+    }
+
+    /// Ends all stages up to this one. None ends before an earlier one, although a block may overtake the answer.
+    pub(super) fn reach(&mut self, stage: Stage, at: Instant) {
+        let end = at.max(self.last_end());
+        self.ends.resize(self.ends.len().max(stage as usize + 1), end);
+    }
+
+    pub(super) fn on_answered(&mut self, status: Status, now: Instant) {
+        self.answer = Some(status);
+        match status {
+            Status::Success => self.reach(Stage::Held, now),
+            refused => self.fail(refused.as_str_name(), now),
+        }
+    }
+
+    /// Ends the present stage, and the trace with it.
+    pub(super) fn fail(&mut self, why: &'static str, now: Instant) {
+        self.ends.push(now.max(self.last_end()));
+        self.failure = Some(why);
+    }
+
+    pub(super) fn last_end(&self) -> Instant {
+        self.ends.last().copied().unwrap_or(self.arrived)
+    }
+}
+
+/// The stages, and the call around the first three.
+pub(super) const SPANS_MAX: u64 = Stage::ALL.len() as u64 + 1;
+/// With all that it points to, and its entries in the table.
+pub(super) const TRACE_BYTES_MAX: usize = 2048;
+const NAME_BYTES_MAX: usize = 256;
+
+const _: () = assert!(size_of::<Trace>() + STATE_BYTES_MAX + 2 * NAME_BYTES_MAX + 512 <= TRACE_BYTES_MAX);
