@@ -168,6 +168,33 @@ pub enum Verdict {
 }
 
 impl CertificateVerifier {
+    /// The verifier for blocks under this configuration, which `group` orders.
+    #[must_use]
+    pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
+        Self(PushVerifier::new(config, group))
+    }
+
+    /// Do these signatures certify a block that no consensus has decided? Then they must be those of a quorum, under
+    /// every fault model and policy. Signers that cannot be mapped to members count as the lightest ones.
+    #[must_use]
+    pub fn is_of_quorum(&self, header: &BlockHeader, slot0: &Metadata) -> bool {
+        let Self(verifier) = self;
+        let (view, der, mut signers) = (verifier.group.view(), header.der(), Vec::new());
+        for signature in &slot0.signatures {
+            let signer = verifier.blocks.verify_signature(&der, &slot0.value, signature).ok();
+            signers.extend(signer.filter(|signer| !signers.contains(signer)));
+        }
+        let members = if verifier.names_signers {
+            signers.iter().filter_map(|signer| verifier.member(signer)).collect()
+        } else {
+            let mut lightest: Vec<ReplicaId> = view.replicas().collect();
+            lightest.sort_by_key(|replica| view.weight(*replica));
+            let orderers = signers.iter().filter(|signer| verifier.orderer_msps.contains(signer.identity().msp_id()));
+            lightest.into_iter().zip(orderers).map(|(head, _)| head).collect()
+        };
+        view.is_quorum(members) && self.verify(header, slot0) == Verdict::Certified
+    }
+
     /// The verifier for the block after `last`, under the configuration in force there, which the ledger has.
     ///
     /// # Errors

@@ -36,6 +36,7 @@
 //! update/      configuration updates and CONFIG transactions
 //! genesis/     block 0 of a new channel
 //! authoring/   making and signing updates
+//! recovery     what consenters may sign outside consensus
 //! ```
 //!
 //! # Where this is stricter than Fabric
@@ -65,6 +66,7 @@ mod keys;
 pub mod limits;
 mod msp;
 mod policy;
+pub mod recovery;
 pub mod update;
 mod x509;
 

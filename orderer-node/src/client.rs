@@ -20,6 +20,7 @@ mod limits;
 mod open_loop;
 mod seek;
 
+pub(crate) use self::deliver::Server;
 pub use broadcast::{Answer, BroadcastClient, Pending};
 pub use call::{Call, Caller, CallerDriver};
 pub use connection::{ClientError, Connection, Endpoint};

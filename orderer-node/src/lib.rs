@@ -16,6 +16,7 @@ pub mod keys;
 pub mod node;
 pub mod operations;
 pub mod programs;
+pub mod recover;
 pub mod sessions;
 mod stop_signals;
 

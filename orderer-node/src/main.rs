@@ -12,7 +12,7 @@ use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::logging::names::TARGETS;
 use orderer_node::operations::{FixedLogSpec, prune, settings, status};
-use orderer_node::{dev, error_text, programs};
+use orderer_node::{dev, error_text, programs, recover};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -38,6 +38,14 @@ enum Command {
         /// Its configuration file; `configs/node.toml` explains one.
         #[arg(long)]
         config: PathBuf,
+    },
+    /// Bring channels back after their group has lost too many disks. The node must be stopped.
+    Recover {
+        /// The node's configuration file.
+        #[arg(long)]
+        config: PathBuf,
+        #[command(flatten)]
+        arguments: Box<recover::RecoverArgs>,
     },
     /// Show the status of a running node or frontend.
     Status {
@@ -83,6 +91,7 @@ fn main() -> ExitCode {
             run(programs::dev(*arguments))
         }
         Command::Node { config } => run_node(&config),
+        Command::Recover { config, arguments } => run_recover(&config, *arguments),
         Command::Status { socket, json } => run(show_status(socket, json)),
         Command::Settings(arguments) => run(settings(*arguments)),
         Command::HandOver { to, socket } => run(hand_over(to, socket)),
@@ -103,6 +112,11 @@ fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     plain_log(filter, TARGETS, std::io::stderr).init();
     let log = Arc::new(FixedLogSpec(config.log.clone()));
     run(programs::node_with_extras(config, extras, log))
+}
+
+fn run_recover(config: &std::path::Path, arguments: recover::RecoverArgs) -> anyhow::Result<()> {
+    let (config, extras) = Config::load_with_extras(config)?;
+    recover::run(config, &extras, arguments)
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

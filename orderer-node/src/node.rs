@@ -1,7 +1,7 @@
 //! The life cycle of a node's process, from the resolved configuration to its last log line.
 
 mod connections;
-mod journal_folder;
+pub(crate) mod journal_folder;
 mod services;
 
 use std::path::PathBuf;

@@ -16,7 +16,7 @@ use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::msp::version::MspVersion;
 
 const MARK_PREFIX: &str = "MOD_SMART_";
-const INCARNATION_PREFIX: &str = "MOD_SMART_INCARNATION_";
+pub(crate) const INCARNATION_PREFIX: &str = "MOD_SMART_INCARNATION_";
 
 /// Capabilities of the channel group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

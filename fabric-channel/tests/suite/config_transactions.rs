@@ -105,7 +105,7 @@ fn timeout(text: &str) -> BatchTimeout {
     BatchTimeout { timeout: text.to_owned() }
 }
 
-fn wrapped(current: &ChannelConfig, update: &Envelope) -> Bytes {
+pub fn wrapped(current: &ChannelConfig, update: &Envelope) -> Bytes {
     let change = ConfigChange::evaluate(current.bundle(), update, ExpiryCheck::Skip).unwrap();
     wrap(&change, &Letters, [7; 24], 1_700_000_000).unwrap()
 }

@@ -17,6 +17,7 @@ mod policy_fit;
 mod random;
 mod real_blocks;
 mod real_channels;
+mod recovery;
 mod spelling;
 mod tls_authorities;
 mod update_properties;

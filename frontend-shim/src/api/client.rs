@@ -60,6 +60,17 @@ impl AtomicBroadcastClient {
         self.stream(DELIVER_PATH, requests).await
     }
 
+    /// Like [`Self::deliver`], at a peer. Its service has another name, and answers with the same messages.
+    ///
+    /// # Errors
+    /// The connection or the call failed with this gRPC status.
+    pub async fn deliver_at_peer(
+        &mut self,
+        requests: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<Streaming<Bytes>, Status> {
+        self.stream("/protos.Deliver/Deliver", requests).await
+    }
+
     /// Asks for the health of a service with an encoded `HealthCheckRequest`; the answer is encoded too.
     ///
     /// # Errors

@@ -69,6 +69,12 @@ impl Peer {
         Ok(())
     }
 
+    /// Where it serves.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Its gateway, for the chaincode of [`Peer::deploy`], as a user.
     ///
     /// # Errors

@@ -1,7 +1,9 @@
 //! Injected faults of disks or nodes.
 
+mod disaster;
 mod disks;
 pub mod lies;
 pub mod misleading;
+pub mod operators;
 pub mod proxy;
 mod small_disk;

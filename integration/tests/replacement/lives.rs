@@ -13,6 +13,7 @@
 //! ```
 
 mod beginning;
+mod disaster;
 mod manual;
 mod plan;
 mod settings;
@@ -102,6 +103,9 @@ impl Life {
         self.sent.extend(clients.stop().await);
         if self.plan.is_long {
             self.outlast_memories().await;
+        }
+        if self.ends_in_disaster() {
+            self.survive_disaster().await;
         }
         self.end().await;
     }

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
+use frontend_shim::extras::Extras;
 use mimalloc::MiMalloc;
 use orderer_node::config::orderer_yaml::{self, Environment};
 use orderer_node::operations::{logging, version};
-use orderer_node::{error_text, programs};
+use orderer_node::{error_text, programs, recover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -27,12 +28,14 @@ struct Arguments {
     command: Option<Command>,
 }
 
-#[derive(Debug, Clone, Copy, Subcommand)]
+#[derive(Debug, Subcommand)]
 enum Command {
     /// Start the node, configured by orderer.yaml and ORDERER_* variables. The default.
     Start,
     /// Show version, commit and platform.
     Version,
+    /// Bring channels back after their group has lost too many disks. The node must be stopped.
+    Recover(Box<recover::RecoverArgs>),
 }
 
 fn main() -> ExitCode {
@@ -42,6 +45,9 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Start => start(),
+        Command::Recover(arguments) => {
+            load().and_then(|(loaded, extras)| recover::run(loaded.config, &extras, *arguments))
+        }
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -52,12 +58,16 @@ fn main() -> ExitCode {
     }
 }
 
-fn start() -> anyhow::Result<()> {
+fn load() -> anyhow::Result<(orderer_yaml::Loaded, Extras)> {
     let variables = std::env::vars_os();
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let environment: Environment = variables.map(|(name, value)| (text(name), text(value))).collect();
     let working_dir = std::env::current_dir().context("there is no working directory")?;
-    let (loaded, extras) = orderer_yaml::load_with_extras(&environment, &working_dir)?;
+    Ok(orderer_yaml::load_with_extras(&environment, &working_dir)?)
+}
+
+fn start() -> anyhow::Result<()> {
+    let (loaded, extras) = load()?;
     let log = logging::start(&loaded.config.log, &loaded.config.log_format)?;
     tracing::info!(version = version::VERSION, commit = version::COMMIT, file = %loaded.path.display(), "starting");
     for notice in &loaded.notices {

@@ -25,6 +25,7 @@ mod join_block;
 mod ledgers;
 mod move_detection;
 mod opening;
+pub(crate) mod recovery;
 mod role;
 mod sources;
 mod startup;
@@ -238,6 +239,7 @@ impl Registrar {
             Some(_) => return Err(JoinError::AlreadyExists),
         }
         inner.check_join(&join).map_err(JoinError::Refused)?;
+        inner.check_not_fenced(&join).map_err(|error| JoinError::Refused(format!("{error:#}")))?;
         inner.join(&id, join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))
     }
 

@@ -21,17 +21,37 @@ pub struct DeliverClient {
     responses: Streaming<Bytes>,
 }
 
+/// Whose Deliver service is called.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Server {
+    Orderer,
+    Peer,
+}
+
 impl DeliverClient {
     /// Opens a stream and requests a range, signed by `factory`.
     ///
     /// # Errors
     /// The stream cannot be opened, or the token with the key fails.
     pub async fn open(connection: &Connection, factory: &EnvelopeFactory, seek: Seek) -> Result<Self, ClientError> {
+        Self::open_at(Server::Orderer, connection, factory, seek).await
+    }
+
+    /// The same at a server of this kind.
+    pub(crate) async fn open_at(
+        server: Server,
+        connection: &Connection,
+        factory: &EnvelopeFactory,
+        seek: Seek,
+    ) -> Result<Self, ClientError> {
         let (requests, receiver) = mpsc::channel(1);
         let closed = |why: &str| connection.closed(why);
         let request = factory.try_seek(&seek).await.map_err(ClientError::Material)?;
         requests.try_send(request).map_err(|_| closed("the stream is closed"))?;
-        let responses = connection.client().deliver(ReceiverStream::new(receiver)).await;
+        let responses = match server {
+            Server::Orderer => connection.client().deliver(ReceiverStream::new(receiver)).await,
+            Server::Peer => connection.client().deliver_at_peer(ReceiverStream::new(receiver)).await,
+        };
         let responses = responses.map_err(|status| closed(status.message()))?;
         Ok(Self { connection: connection.clone(), factory: factory.clone(), requests, responses })
     }

@@ -16,7 +16,7 @@ use crate::config::orderer_yaml::holds_journals;
 ///
 /// # Errors
 /// The folder holds other journals than those, or the disk fails.
-pub(super) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
     let (record, groups) = (data_dir.join(RECORD), data_dir.join("groups"));
     let has_groups =
         if_exists(fs::read_dir(&groups), &groups)?.is_some_and(|all| all.flatten().any(|it| it.path().is_dir()));

@@ -1,9 +1,12 @@
 //! Edits of the group marks among the capabilities of the orderer group.
 
+use std::num::NonZeroU32;
+
 use fabric_proto::wire::push_content;
 
 use super::{EditError, edit_value, group_mut};
 use crate::authoring::message::Fields;
+use crate::config::capabilities::{INCARNATION_PREFIX, OrdererCapabilities};
 use crate::config::config_tree::ConfigTree;
 use crate::config::named_settings::NamedSettings;
 
@@ -13,6 +16,14 @@ use crate::config::named_settings::NamedSettings;
 /// [`EditError`] if there is no orderer group, or its capabilities do not parse.
 pub fn set_settings(tree: &mut ConfigTree, settings: &NamedSettings) -> Result<(), EditError> {
     set_group_mark(tree, NamedSettings::PREFIX, Some(&settings.mark()))
+}
+
+/// Lets the configuration name this incarnation, in place of any that it names.
+///
+/// # Errors
+/// [`EditError`] if there is no orderer group, or its capabilities do not parse.
+pub fn set_incarnation(tree: &mut ConfigTree, incarnation: NonZeroU32) -> Result<(), EditError> {
+    set_group_mark(tree, INCARNATION_PREFIX, Some(&OrdererCapabilities::incarnation_mark(incarnation)))
 }
 
 /// Replaces the orderer capabilities that begin with `prefix` by `mark`. It does not check the mark.

@@ -399,10 +399,7 @@ impl Hosting {
 
     /// The folder of a group, and that of its journal.
     fn folders(&self, group: GroupId) -> (PathBuf, PathBuf) {
-        let name = hex::encode(group.0);
-        let dir = self.setup.dir.join(&name);
-        let journal = self.setup.journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
-        (dir, journal)
+        folders_in(&self.setup.dir, self.setup.journal_dir.as_deref(), group)
     }
 
     fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<OnCall>>> {
@@ -464,8 +461,16 @@ impl HostedGroup {
     }
 }
 
+/// The folder of a group below `groups`, and that of its journal.
+pub(super) fn folders_in(groups: &Path, journals: Option<&Path>, group: GroupId) -> (PathBuf, PathBuf) {
+    let name = hex::encode(group.0);
+    let dir = groups.join(&name);
+    let journal = journals.map_or_else(|| dir.join("journal"), |all| all.join(&name));
+    (dir, journal)
+}
+
 /// The limits of a group: what its members share is the same for all of them.
-fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
+pub(super) fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
     let settings = group.settings();
     let checkpoint_interval =
         group.named_settings().map_or(limits.checkpoint_interval, NamedSettings::checkpoint_interval);

@@ -1,10 +1,10 @@
 //! Manages the ledger folders of this node's channels.
 
 mod archive;
-mod kept_blocks;
+pub(super) mod kept_blocks;
 mod late_start;
 mod pruning;
-mod statement;
+pub(super) mod statement;
 mod upkeep;
 mod witnesses;
 

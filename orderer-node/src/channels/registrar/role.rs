@@ -38,9 +38,12 @@ impl Inner {
             let left = self.former_groups(id, &ledger, &former)?;
             let founded = self.hosting.former_group(&span)?;
             // A group that the channel has left is the one that was founded here, whatever the file says now.
-            let is_left = !is_newest || left.is_closed(&ledger, founded.id(), false)?;
+            let is_left = !is_newest || left.is_closed(&ledger, &founded, false)?;
             let group = if is_left { founded } else { span.group(self.hosting.settings())? };
-            if left.is_closed(&ledger, group.id(), !is_newest)? {
+            if self.is_fenced(&group) {
+                tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
+                    "this node has given up the channel's group in a recovery: it follows the channel until it has the recovery block");
+            } else if left.is_closed(&ledger, &group, !is_newest)? {
                 tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
                     "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them");
             } else if let Some(membership) = self.keys.membership(&group) {

@@ -10,7 +10,7 @@ use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
-use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek};
+use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek, Server};
 
 /// Who this node is towards the orderers that it pulls blocks from.
 #[derive(Clone, Debug)]
@@ -25,6 +25,7 @@ pub(super) struct Puller {
 #[derive(Debug)]
 pub(super) struct Source {
     address: String,
+    server: Server,
     /// The ways to connect, each with the signer of requests that are bound to it.
     ways: Vec<(Endpoint, EnvelopeFactory)>,
     /// Has the use of a later way been logged, for any source?
@@ -66,7 +67,8 @@ impl Puller {
         sources
     }
 
-    fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
+    /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
+    pub(super) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
         // The source may lack a quorum until this node has its blocks.
         let asker = EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_ref().clone()).best_effort();
         let way = |transport: &Option<TlsIdentity>| {
@@ -80,6 +82,7 @@ impl Puller {
         };
         Source {
             address: address.to_owned(),
+            server: Server::Orderer,
             ways: self.transports.iter().filter_map(way).collect(),
             has_fallen_back: Arc::clone(&self.has_fallen_back),
         }
@@ -87,6 +90,11 @@ impl Puller {
 }
 
 impl Source {
+    /// The same address as that of a peer.
+    pub(super) fn of_peer(self) -> Self {
+        Self { server: Server::Peer, ..self }
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.address
     }
@@ -96,7 +104,9 @@ impl Source {
         let mut errors = Vec::new();
         for (endpoint, asker) in &self.ways {
             let opened = match endpoint.connect().await {
-                Ok(connection) => timeout(answer_timeout, DeliverClient::open(&connection, asker, seek)).await,
+                Ok(connection) => {
+                    timeout(answer_timeout, DeliverClient::open_at(self.server, &connection, asker, seek)).await
+                }
                 Err(error) => Ok(Err(error)),
             };
             match opened.map_err(|_| OpenError::Silent(answer_timeout))? {
@@ -146,7 +156,8 @@ mod tests {
     async fn error_of(endpoints: Vec<Endpoint>, identity: SigningIdentity) -> OpenError {
         let asker = EnvelopeFactory::new(channel(), identity);
         let ways = endpoints.into_iter().map(|endpoint| (endpoint, asker.clone())).collect();
-        let source = Source { address: "source".to_owned(), ways, has_fallen_back: Arc::default() };
+        let source =
+            Source { address: "source".to_owned(), server: Server::Orderer, ways, has_fallen_back: Arc::default() };
         source.open(Seek::from(1), Duration::from_secs(2)).await.unwrap_err()
     }
 

@@ -3,18 +3,22 @@
 //! It holds each join block, and a mark for each removal that has begun. Both are written before the request is
 //! answered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use anyhow::Context as _;
 use bytes::Bytes;
+use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
+use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk, DiskError};
 
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
-/// orderer, and `<channel>.left` which groups the channel has left.
+/// orderer, and `<channel>.left` which groups the channel has left. `FENCED` and `SIGNED` hold what a
+/// [recovery](super::recovery) has committed the node to.
 #[derive(Debug)]
 pub(super) struct JoinStore(Arc<dyn Disk>, Mutex<()>);
 
@@ -50,6 +54,7 @@ impl JoinStore {
                 Some((channel, State::Joined)) => joins.joined.push((channel, read(&*disk, &name)?)),
                 Some((channel, State::Removing)) => joins.removing.push(channel),
                 Some((_, State::Marked | State::Left)) => {}
+                None if name == FENCED || name == SIGNED => {}
                 None if name == NEW => disk.remove(NEW)?,
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
             }
@@ -77,6 +82,42 @@ impl JoinStore {
     pub(super) fn left(&self, channel: &ChannelId) -> Result<BTreeSet<String>, DiskError> {
         let noted = self.read_if_any(&file_name(channel, State::Left))?.unwrap_or_default();
         Ok(String::from_utf8_lossy(&noted).lines().map(str::to_owned).collect())
+    }
+
+    /// The groups that this node has given up for good, by their ids under plain settings.
+    pub(super) fn fenced(&self) -> anyhow::Result<BTreeSet<GroupId>> {
+        Ok(self.read_hashes(FENCED)?.into_iter().map(|[id]| GroupId(id)).collect())
+    }
+
+    /// Adds to them. Durable when this returns.
+    pub(super) fn note_fenced(&self, groups: impl Iterator<Item = GroupId>) -> anyhow::Result<()> {
+        self.add_hashes(FENCED, groups.map(|group| [group.0]))
+    }
+
+    /// The blocks that this node has signed outside consensus, by their predecessors.
+    pub(super) fn signed(&self) -> anyhow::Result<BTreeMap<Hash, Hash>> {
+        Ok(self.read_hashes(SIGNED)?.into_iter().map(|[previous, hash]| (previous, hash)).collect())
+    }
+
+    /// Adds to them. Durable when this returns.
+    pub(super) fn note_signed(&self, links: impl Iterator<Item = (Hash, Hash)>) -> anyhow::Result<()> {
+        self.add_hashes(SIGNED, links.map(<[Hash; 2]>::from))
+    }
+
+    /// Lines of `N` hashes in hexadecimal. A promise that cannot be read is not taken for none.
+    fn read_hashes<const N: usize>(&self, name: &str) -> anyhow::Result<BTreeSet<[Hash; N]>> {
+        let noted = self.read_if_any(name)?.unwrap_or_default();
+        let hash = |word: &str| Hash::try_from(hex::decode(word).ok()?).ok();
+        let line = |line: &str| line.split(' ').map(hash).collect::<Option<Vec<_>>>()?.try_into().ok();
+        let lines: Option<_> = String::from_utf8_lossy(&noted).lines().map(line).collect();
+        lines.with_context(|| format!("joined/{name} in the data folder is damaged: copy it from another consenter"))
+    }
+
+    fn add_hashes<const N: usize>(&self, name: &str, more: impl Iterator<Item = [Hash; N]>) -> anyhow::Result<()> {
+        let mut lines = self.read_hashes(name)?;
+        lines.extend(more);
+        let text: String = lines.into_iter().map(|line| line.map(hex::encode).join(" ") + "\n").collect();
+        Ok(self.write(name, text.as_bytes())?)
     }
 
     fn read_if_any(&self, name: &str) -> Result<Option<Bytes>, DiskError> {
@@ -183,8 +224,10 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Bytes, DiskError> {
     Ok(bytes.into())
 }
 
-// No channel name holds a capital letter, so no channel has a file of this name.
+// No channel name holds a capital letter, so no channel has a file of these names.
 const NEW: &str = "NEW";
+const FENCED: &str = "FENCED";
+const SIGNED: &str = "SIGNED";
 const JOINED: &str = ".block";
 const REMOVING: &str = ".removing";
 const MARKED: &str = ".taken-over";

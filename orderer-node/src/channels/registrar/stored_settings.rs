@@ -33,7 +33,15 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     if folder.join(FILE).exists() {
         return Ok(());
     }
-    if !folder.exists()
+    check(groups, group)?;
+    let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
+    let text = toml::to_string(&founded).context("cannot write the settings of the group")?;
+    write(&folder, &format!("{NOTICE}{text}")).context("cannot keep the settings of the group")
+}
+
+/// Refuses a group whose consenters have worked here under other settings.
+pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
+    if !is_known(groups, group.id())
         && let Some((other, before)) = others(groups, group)?
     {
         let ours = group.settings();
@@ -47,9 +55,7 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
             other.display()
         );
     }
-    let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
-    let text = toml::to_string(&founded).context("cannot write the settings of the group")?;
-    write(&folder, &format!("{NOTICE}{text}")).context("cannot keep the settings of the group")
+    Ok(())
 }
 
 /// The group of a span that its channel has left. `settings` count if the span names none and has not worked here.

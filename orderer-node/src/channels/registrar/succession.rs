@@ -109,7 +109,7 @@ impl Inner {
         channel: Option<(&JoinedChannel, Tip)>,
     ) -> Option<Joining> {
         let group = self.hosting.former_group(span).ok().filter(|group| self.hosting.has_worked(group.id()))?;
-        let membership = self.keys.membership(&group)?;
+        let membership = self.keys.membership(&group).filter(|_| !self.is_fenced(&group))?;
         let style = signature_style(&span.config, &group, membership.me);
         let former = channel.map(|(now, last)| JoinedChannel {
             ledger: Arc::clone(&now.ledger),

@@ -17,7 +17,7 @@ use crate::channels::registrar::block_policy;
 use crate::channels::verified_chain::VerifiedChain;
 
 /// The blocks that one source has given so far.
-pub(super) struct KeptBlocks {
+pub(in crate::channels::registrar) struct KeptBlocks {
     wanted: Option<u64>,
     blocks: BTreeMap<u64, Block>,
     bytes: usize,
@@ -25,10 +25,10 @@ pub(super) struct KeptBlocks {
 
 /// Blocks that lead from a genesis block to the start of a pruned ledger.
 #[derive(Debug)]
-pub(super) struct Start {
-    pub(super) blocks: Vec<Bytes>,
+pub(in crate::channels::registrar) struct Start {
+    pub(in crate::channels::registrar) blocks: Vec<Bytes>,
     /// The block before the first.
-    pub(super) last: Tip,
+    pub(in crate::channels::registrar) last: Tip,
     /// The blocks that a correct source must have too, because signatures do not prove enough.
     pub(super) to_confirm: Vec<Tip>,
     /// The config block that `last` names.
@@ -46,17 +46,17 @@ impl Start {
 
 impl KeptBlocks {
     /// For a ledger that begins with this block.
-    pub(super) const fn below(first: u64) -> Self {
+    pub(in crate::channels::registrar) const fn below(first: u64) -> Self {
         Self { wanted: first.checked_sub(1), blocks: BTreeMap::new(), bytes: 0 }
     }
 
     /// The block to ask for; `None` once block 0 is here.
-    pub(super) const fn wanted(&self) -> Option<u64> {
+    pub(in crate::channels::registrar) const fn wanted(&self) -> Option<u64> {
         self.wanted
     }
 
     /// Takes the block that is wanted.
-    pub(super) fn push(&mut self, block: Block) -> anyhow::Result<()> {
+    pub(in crate::channels::registrar) fn push(&mut self, block: Block) -> anyhow::Result<()> {
         let number = self.wanted.context("more blocks than were asked for")?;
         // Decoded entries take memory even if they are empty.
         self.bytes += block.encoded_len() + (block.entries().len() + BLOCK_OVERHEAD_ENTRIES) * size_of::<Bytes>();
@@ -68,7 +68,7 @@ impl KeptBlocks {
     }
 
     /// Verifies them all. `known` is a config block of the right chain; it must be among them unless it comes later.
-    pub(super) fn verify(self, channel: &ChannelId, known: Tip) -> anyhow::Result<Start> {
+    pub(in crate::channels::registrar) fn verify(self, channel: &ChannelId, known: Tip) -> anyhow::Result<Start> {
         ensure!(self.wanted.is_none(), "blocks are missing");
         let (mut chain, mut blocks, mut last) = (VerifiedChain::default(), Vec::new(), None);
         let (mut configs, mut last_config) = (Vec::<Tip>::new(), 0);

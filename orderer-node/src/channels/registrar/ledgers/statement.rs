@@ -11,7 +11,11 @@ use prost::Message as _;
 /// States, as JSON, that this node has dropped the blocks up to `last`. A token blocks the thread.
 ///
 /// The signed text is printable, so it is neither an envelope's payload nor what a block signature covers.
-pub(super) fn sign(identity: &SigningIdentity, channel: &ChannelId, last: Tip) -> anyhow::Result<Vec<u8>> {
+pub(in crate::channels::registrar) fn sign(
+    identity: &SigningIdentity,
+    channel: &ChannelId,
+    last: Tip,
+) -> anyhow::Result<Vec<u8>> {
     let text = format!(
         "pruned ledger\nchannel: {channel}\nfirst block: {}\nprevious hash: {}\ntime: {}\nmsp: {}\n",
         last.number + 1,

@@ -1,0 +1,242 @@
+//! What a consenter may sign outside consensus, when its group has lost more disks than it tolerates
+//! (docs/internals/disaster-recovery.md).
+//!
+//! ```text
+//! certified chain | tail: blocks that a survivor signed, without certificate | recovery block
+//!                 '------------------------- a proposal --------------------------------------'
+//! ```
+//! The recovery block raises the incarnation, and so moves the channel to a group that never existed. A consenter
+//! signs a proposal only if it contradicts no block that the consenter remembers.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fabric_proto::block::data_hash;
+use fabric_proto::common::{Block, BlockData, BlockHeader};
+use fabric_proto::metadata::{block_metadata, last_config_index, ordered_by, parse_signatures_slot};
+use fabric_proto::{Envelope, block};
+use thiserror::Error;
+
+use crate::config::channel_config::ChannelConfig;
+use crate::filters;
+use crate::update::config_transaction;
+
+/// The hash of a block's header.
+pub type Hash = [u8; 32];
+
+/// The end of a chain: what its next block has to fit.
+#[derive(Clone, Debug)]
+pub struct ChainEnd {
+    /// The number of the next block.
+    pub next: u64,
+    /// The hash of the newest block.
+    pub previous_hash: Hash,
+    /// The number of the newest config block.
+    pub last_config: u64,
+    /// The configuration in that block.
+    pub config: Arc<ChannelConfig>,
+}
+
+/// A tail and a recovery block that follow a chain.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    /// At least one.
+    entries: Vec<Proposed>,
+    end: ChainEnd,
+}
+
+/// One block of a proposal.
+#[derive(Clone, Debug)]
+pub struct Proposed {
+    /// The block's header.
+    pub header: BlockHeader,
+    /// The whole block.
+    pub block: Block,
+    /// The configuration whose consenters have to sign it.
+    pub config: Arc<ChannelConfig>,
+}
+
+/// What a node knows of the blocks that it holds or may have signed.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    /// The number and hash of each block in its ledger and its journal, from the proposal's first number on.
+    pub held: Vec<(u64, Hash)>,
+    /// The blocks of earlier proposals that it has signed, by the hash of their predecessors.
+    pub signed: BTreeMap<Hash, Hash>,
+}
+
+/// Why a block cannot follow a chain.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("block {number}: {why}")]
+pub struct Flaw {
+    /// The number that the block should have.
+    pub number: u64,
+    /// The rule that it breaks.
+    pub why: String,
+}
+
+/// Why a node does not sign a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    /// The proposal builds on a chain that is too short, or on another one.
+    #[error("this node knows another block {0} than the proposal has")]
+    Other(u64),
+    /// The same, where the node has lost the blocks between.
+    #[error("this node knows block {0}, which is beyond the proposal")]
+    Later(u64),
+    /// Two proposals compete.
+    #[error("this node has signed another block {0} in an earlier proposal")]
+    Signed(u64),
+}
+
+impl ChainEnd {
+    /// Goes on after a block that has no certificate, if a correct group could have cut it.
+    ///
+    /// # Errors
+    /// [`Flaw`]; nothing has changed then.
+    pub fn extend(&mut self, block: &Block) -> Result<(), Flaw> {
+        let number = self.next;
+        let flaw = |why: String| Flaw { number, why };
+        let header = block.header.as_ref().filter(|header| **header == self.header_of(block.entries()));
+        let header = header.ok_or_else(|| flaw("its header does not fit its data and the block before".to_owned()))?;
+        let config = self.check_entries(block.entries()).map_err(flaw)?;
+        let last_config = if config.is_some() { number } else { self.last_config };
+        let slot0 = block.metadata.as_ref().and_then(|metadata| parse_signatures_slot(metadata).ok());
+        if slot0.is_none_or(|slot0| !(1..=SIGNED_VALUE_BYTES_MAX).contains(&slot0.value.len())) {
+            return Err(flaw("its metadata are not those of an orderer".to_owned()));
+        }
+        if last_config_index(block) != Ok(last_config) {
+            return Err(flaw(format!("it does not name config block {last_config}")));
+        }
+        let config = config.unwrap_or_else(|| Arc::clone(&self.config));
+        *self = Self { next: number.saturating_add(1), previous_hash: header.hash(), last_config, config };
+        Ok(())
+    }
+
+    /// The incarnation that a recovery block at this place names. None if there is no higher one.
+    #[must_use]
+    pub fn next_incarnation(&self) -> Option<NonZeroU32> {
+        self.config.orderer_capabilities().incarnation().map_or(Some(NonZeroU32::MIN), |now| now.checked_add(1))
+    }
+
+    /// The unsigned config block with this CONFIG envelope. No instance has ordered it, so it names instance 0.
+    #[must_use]
+    pub fn recovery_block(&self, envelope: Bytes) -> Block {
+        let data = vec![envelope];
+        let metadata = block_metadata(self.next, ordered_by(0), Vec::new());
+        Block { header: Some(self.header_of(&data)), data: Some(BlockData { data }), metadata: Some(metadata) }
+    }
+
+    fn header_of(&self, entries: &[Bytes]) -> BlockHeader {
+        BlockHeader {
+            number: self.next,
+            previous_hash: Bytes::copy_from_slice(&self.previous_hash),
+            data_hash: Bytes::copy_from_slice(&data_hash(entries)),
+        }
+    }
+
+    /// Returns the next configuration if these are the entries of a config block.
+    fn check_entries(&self, entries: &[Bytes]) -> Result<Option<Arc<ChannelConfig>>, String> {
+        if entries.is_empty() {
+            return Err("it is empty".to_owned());
+        }
+        block::check_entries(entries).map_err(|why| why.to_string())?;
+        for entry in entries {
+            let envelope = Envelope::decode(entry.clone()).map_err(|why| why.to_string())?;
+            if envelope.is_config() && entries.len() == 1 {
+                return config_transaction::verify(&self.config, &envelope).map(Some).map_err(|why| why.to_string());
+            }
+            if envelope.is_config() || envelope.channel_id() != self.config.channel_id().as_str() {
+                return Err("it holds an envelope that does not belong there".to_owned());
+            }
+            envelope.check_canonical().map_err(|why| why.to_string())?;
+            filters::check(&self.config, &envelope, None).map_err(|why| why.to_string())?;
+        }
+        Ok(None)
+    }
+}
+
+impl Proposal {
+    /// Checks the blocks of a proposal against the chain before the first of them.
+    ///
+    /// # Errors
+    /// A block could not have been ordered there, or the last one does not raise the incarnation.
+    pub fn check(mut end: ChainEnd, blocks: Vec<Block>) -> Result<Self, Flaw> {
+        let mut entries = Vec::new();
+        for block in blocks {
+            let config = Arc::clone(&end.config);
+            end.extend(&block)?;
+            entries.push(Proposed { header: block.header.clone().unwrap_or_default(), block, config });
+        }
+        let incarnation = |config: &ChannelConfig| config.orderer_capabilities().incarnation();
+        if entries.last().is_none_or(|last| incarnation(&end.config) <= incarnation(&last.config)) {
+            let why = "it does not raise the incarnation, so it is no recovery block".to_owned();
+            return Err(Flaw { number: end.next.saturating_sub(1), why });
+        }
+        Ok(Self { entries, end })
+    }
+
+    /// The tail, then the recovery block.
+    #[must_use]
+    pub fn blocks(&self) -> &[Proposed] {
+        &self.entries
+    }
+
+    /// The chain after the recovery block.
+    #[must_use]
+    pub const fn end(&self) -> &ChainEnd {
+        &self.end
+    }
+
+    /// May a node with this memory sign?
+    ///
+    /// Two chains that differ have a first block in which they do, after a common predecessor. A node signs one
+    /// successor of each block at most. It may sign again on a chain whose differing block is certified without it.
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub fn consent(&self, memory: &Memory) -> Result<(), Refusal> {
+        let hashes: BTreeMap<u64, Hash> = self.entries.iter().map(|it| (it.header.number, it.header.hash())).collect();
+        for (number, held) in &memory.held {
+            match hashes.get(number) {
+                Some(proposed) if proposed != held => return Err(Refusal::Other(*number)),
+                None if *number >= self.end.next => return Err(Refusal::Later(*number)),
+                _ => {}
+            }
+        }
+        for (Proposed { header, .. }, (previous, hash)) in self.entries.iter().zip(self.links()) {
+            if memory.signed.get(&previous).is_some_and(|signed| *signed != hash) {
+                return Err(Refusal::Signed(header.number));
+            }
+        }
+        Ok(())
+    }
+
+    /// What a signer adds to [`Memory::signed`] before its signatures leave.
+    pub fn links(&self) -> impl Iterator<Item = (Hash, Hash)> {
+        // `check` has compared each previous hash with a hash.
+        let link = |it: &Proposed| (it.header.previous_hash[..].try_into().unwrap_or_default(), it.header.hash());
+        self.entries.iter().map(link)
+    }
+}
+
+/// Joins the tails of several survivors into one, from block `next` on. Blocks before that one are certified, and
+/// left out. [`ChainEnd::extend`] finds gaps.
+///
+/// # Errors
+/// The number of a block on which two tails differ.
+pub fn merge_tails(next: u64, blocks: impl IntoIterator<Item = Block>) -> Result<Vec<Block>, u64> {
+    let mut merged: BTreeMap<u64, Block> = BTreeMap::new();
+    for block in blocks {
+        let Some(header) = block.header.clone().filter(|header| header.number >= next) else { continue };
+        if merged.entry(header.number).or_insert(block).header.as_ref() != Some(&header) {
+            return Err(header.number);
+        }
+    }
+    Ok(merged.into_values().collect())
+}
+
+/// The signed metadata are a few numbers. Padded ones would make the block too large for other nodes to take.
+const SIGNED_VALUE_BYTES_MAX: usize = 1024;

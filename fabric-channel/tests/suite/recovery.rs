@@ -1,0 +1,118 @@
+//! What a consenter signs outside consensus, and what it refuses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fabric_channel::authoring::UpdateDraft;
+use fabric_channel::authoring::edit::{BatchEdit, set_incarnation};
+use fabric_channel::config_tree::ConfigTree;
+use fabric_channel::consenter_set::is_same;
+use fabric_channel::recovery::{ChainEnd, Memory, Proposal, Refusal, merge_tails};
+use fabric_proto::common::{Block, ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
+use fabric_proto::metadata::{block_metadata, ordered_by};
+use fabric_proto::{Envelope, canonical};
+use prost::Message as _;
+
+use crate::config_transactions::{open_channel, wrapped};
+use crate::vectors::config;
+
+/// Block 4 is the newest.
+fn certified() -> ChainEnd {
+    ChainEnd { next: 5, previous_hash: [4; 32], last_config: 0, config: Arc::new(open_channel()) }
+}
+
+fn transaction(channel: &str, data: &'static str) -> Bytes {
+    let r#type = HeaderType::EndorserTransaction.into();
+    let channel_header = ChannelHeader { r#type, channel_id: channel.to_owned(), ..ChannelHeader::default() };
+    let signer = SignatureHeader { creator: "creator".into(), nonce: "nonce".into() };
+    let header = Header {
+        channel_header: channel_header.encode_to_vec().into(),
+        signature_header: signer.encode_to_vec().into(),
+    };
+    canonical::encode(&Payload { header: Some(header), data: data.into() }.encode_to_vec(), b"signature")
+}
+
+fn ordinary(end: &ChainEnd, envelope: Bytes) -> Block {
+    Block { metadata: Some(block_metadata(end.last_config, ordered_by(9), Vec::new())), ..end.recovery_block(envelope) }
+}
+
+fn config_block(end: &ChainEnd, edit: impl FnOnce(&mut ConfigTree)) -> Block {
+    let mut desired = end.config.bundle().tree().clone();
+    edit(&mut desired);
+    let update = UpdateDraft::new(end.config.bundle(), &desired).unwrap().envelope();
+    end.recovery_block(wrapped(&end.config, &Envelope::decode(update).unwrap()))
+}
+
+/// A tail with one block for each of these texts, and a recovery block.
+fn blocks(mut end: ChainEnd, tail: &[&'static str]) -> Vec<Block> {
+    let mut blocks = Vec::new();
+    for data in tail {
+        blocks.push(ordinary(&end, transaction("bftch", data)));
+        end.extend(blocks.last().unwrap()).unwrap();
+    }
+    blocks.push(config_block(&end, |tree| set_incarnation(tree, end.next_incarnation().unwrap()).unwrap()));
+    blocks
+}
+
+fn proposal(end: ChainEnd, tail: &[&'static str]) -> Proposal {
+    Proposal::check(end.clone(), blocks(end, tail)).unwrap()
+}
+
+#[test]
+fn each_recovery_leads_to_another_group_with_one_mark() {
+    let first = proposal(certified(), &["a"]).end().clone();
+    let second = proposal(first.clone(), &[]).end().clone();
+    assert_eq!((first.next, first.last_config, second.last_config), (7, 6, 7));
+    assert!(!is_same(&certified().config, &first.config) && !is_same(&first.config, &second.config));
+    let names: Vec<_> = second.config.orderer_capabilities().names().collect();
+    assert_eq!(names, ["MOD_SMART_INCARNATION_2", "V2_0"]);
+}
+
+#[test]
+fn a_proposal_that_no_group_could_have_ordered_is_refused() {
+    let (end, good) = (certified(), blocks(certified(), &["a", "b"]));
+    let why = |blocks: &[Block]| Proposal::check(end.clone(), blocks.to_vec()).unwrap_err().to_string();
+    assert!(why(&[]).contains("no recovery block") && why(&good[..2]).contains("no recovery block"));
+    let batch = BatchEdit { max_message_count: Some(77), ..BatchEdit::default() };
+    assert!(why(&[config_block(&end, |tree| batch.apply(tree).unwrap())]).contains("no recovery block"));
+    assert!(why(&good[1..]).starts_with("block 5: its header does not fit"));
+    assert!(why(&[Block { data: good[1].data.clone(), ..good[0].clone() }]).contains("its header does not fit"));
+    assert!(why(&[ordinary(&end, transaction("other", "a"))]).contains("does not belong there"));
+    assert!(why(&[end.recovery_block(transaction("bftch", "a"))]).contains("does not name config block 0"));
+    let padded = Some(block_metadata(0, vec![0; 1 << 20].into(), Vec::new()));
+    assert!(why(&[Block { metadata: padded, ..good[0].clone() }]).contains("its metadata"));
+    // A channel whose policies ask for signatures.
+    let mut strict = ChainEnd { config: Arc::new(config("bft/genesis")), ..certified() };
+    assert!(strict.extend(&good[0]).is_err() && strict.extend(&blocks(certified(), &[])[0]).is_err());
+}
+
+#[test]
+fn a_node_signs_only_what_continues_all_that_it_holds() {
+    let (proposal, other) = (proposal(certified(), &["a"]), blocks(certified(), &["b"]));
+    let consent = |held: &[(u64, [u8; 32])]| proposal.consent(&Memory { held: held.to_vec(), ..Memory::default() });
+    assert_eq!(consent(&[(4, [4; 32]), (5, proposal.blocks()[0].header.hash())]), Ok(()));
+    assert_eq!(consent(&[(5, other[0].header.as_ref().unwrap().hash())]), Err(Refusal::Other(5)));
+    assert_eq!(consent(&[(6, [6; 32])]), Err(Refusal::Other(6)));
+    assert_eq!(consent(&[(7, [7; 32])]), Err(Refusal::Later(7)));
+}
+
+#[test]
+fn a_node_starts_over_only_after_a_certified_block_that_it_need_not_sign() {
+    let signed = proposal(certified(), &[]);
+    let memory = Memory { held: Vec::new(), signed: signed.links().collect() };
+    assert_eq!(signed.consent(&memory), Ok(()));
+    let longer = proposal(certified(), &["a"]);
+    assert_eq!(longer.consent(&memory), Err(Refusal::Signed(5)));
+    let mut higher = certified();
+    higher.extend(&longer.blocks()[0].block).unwrap();
+    assert_eq!(proposal(higher, &[]).consent(&memory), Ok(()));
+}
+
+#[test]
+fn tails_are_joined_unless_they_differ_beyond_the_certified_chain() {
+    let (long, other) = (blocks(certified(), &["a", "b"]), blocks(certified(), &["c"]));
+    assert_eq!(merge_tails(5, [&long[..1], &long[..2]].concat()), Ok(long[..2].to_vec()));
+    let differing = [&long[..2], &other[..1]].concat();
+    assert_eq!(merge_tails(5, differing.clone()), Err(5));
+    assert_eq!(merge_tails(6, differing), Ok(long[1..2].to_vec()));
+}

@@ -1,0 +1,75 @@
+//! Sources that are forged, forked, pruned or found late. No node runs: the test signs the blocks.
+
+use std::fs;
+use std::sync::Arc;
+
+use block_store::ledger::Ledger;
+use fabric_proto::block::data_hash;
+use fabric_proto::common::{Block, BlockData, BlockHeader};
+use fabric_proto::metadata::{block_metadata, metadata_value, ordered_by};
+use frontend_shim::identity::local_msp::LocalMsp;
+use integration::material::ORDERER_MSP_ID;
+use orderer_node::execution::signer::{BlockSigner, SignatureStyle};
+use prost::Message as _;
+
+use crate::faults::operators::{Recovery, joining};
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_higher_one_turns_up() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    (1..=4).for_each(|_| chain.push(after(&orderers, chain.last().unwrap(), 3)));
+    let files = |name: &str, blocks: &[Block]| {
+        let dir = orderers.file(name);
+        fs::create_dir_all(format!("{dir}/{CHANNEL}")).unwrap();
+        for block in blocks {
+            let number = block.header.as_ref().unwrap().number;
+            fs::write(format!("{dir}/{CHANNEL}/{number}.block"), block.encode_to_vec()).unwrap();
+        }
+        format!("--blocks {dir}")
+    };
+    let pruned = orderers.file("pruned");
+    let ledger = Ledger::open(format!("{pruned}/{CHANNEL}").as_ref()).unwrap();
+    for (number, block) in (0..4).zip(&chain) {
+        ledger.append(number, block.encode_to_vec().into()).unwrap();
+        ledger.certify(number, block.metadata.as_ref().unwrap().metadata[0].clone()).unwrap();
+    }
+    ledger.prune(2, b"{}").unwrap();
+    drop(ledger);
+
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {pruned}"));
+    assert!(said.contains("the certified chain ends with block 3"), "{said}");
+    let forged = files("forged", &[after(&orderers, &chain[3], 2)]);
+    recovery.is_refused(&orderers, ("gather", 1, &forged), "the signatures do not satisfy");
+    let other = after(&orderers, &chain[2], 3);
+    let [ours, theirs] = [&chain[3], &other].map(|block| hex::encode(block.header.as_ref().unwrap().hash()));
+    let both = format!("two chains differ at block 3: it has the hash {ours} here and {theirs} there");
+    let longer = after(&orderers, &other, 3);
+    for source in [files("as-long", &[other]), files("longer", &[longer])] {
+        recovery.is_refused(&orderers, ("gather", 1, &source), &both);
+    }
+
+    ["authorise", "propose", "sign"].into_iter().for_each(|step| drop(recovery.take(&orderers, step, 1, "")));
+    recovery.take(&orderers, "gather", 2, &format!("{join} {}", files("late", &chain[4..])));
+    recovery.is_refused(&orderers, ("sign", 2, ""), "knows another block 4");
+    recovery.take(&orderers, "gather", 3, &join);
+    recovery.take(&orderers, "propose", 2, "");
+    (1..=3).for_each(|id| drop(recovery.take(&orderers, "sign", id, "")));
+    assert!(recovery.take(&orderers, "apply", 1, "").contains("stored recovery block 5"));
+}
+
+/// A new block after this one, which so many consenters have signed.
+fn after(orderers: &Orderers, block: &Block, signers: u32) -> Block {
+    let (before, data) = (block.header.as_ref().unwrap(), vec![orderers.user.transaction_of_size(10)]);
+    let (previous_hash, data_hash) = (before.hash().to_vec().into(), data_hash(&data).to_vec().into());
+    let header = BlockHeader { number: before.number + 1, previous_hash, data_hash };
+    let sign = |id: u32| {
+        let msp = LocalMsp::load(&orderers.keys.orderer(id).join("msp"), ORDERER_MSP_ID).unwrap();
+        let signer = BlockSigner::new(Arc::new(msp.identity().clone()));
+        signer.sign(SignatureStyle::Identifier(id), &metadata_value(0, ordered_by(1)), &header.der()).unwrap()
+    };
+    let metadata = block_metadata(0, ordered_by(1), (1..=signers).map(sign).collect());
+    Block { header: Some(header), data: Some(BlockData { data }), metadata: Some(metadata) }
+}

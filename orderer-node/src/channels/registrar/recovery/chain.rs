@@ -1,0 +1,110 @@
+//! One channel of a stopped node: its ledger, and its part of the operators' folder.
+
+use std::fmt::Display;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use block_store::consenter_history::{config_of, consenter_spans, last_config, span_of};
+use block_store::group::{OrderingGroup, ordering_group_after};
+use block_store::ledger::{Ledger, Tip};
+use fabric_channel::recovery::{ChainEnd, Proposal};
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use prost::Message as _;
+use replica_host::log::printable::escaped;
+use replica_host::settings::GroupSettings;
+
+use super::StoppedNode;
+use super::exchange::Exchange;
+use crate::channels::registrar::join_block::JoinBlock;
+
+pub(super) struct Chain {
+    pub(super) join: JoinBlock,
+    pub(super) ledger: Ledger,
+    /// Where the ledger is.
+    pub(super) dir: PathBuf,
+    pub(super) exchange: Exchange,
+    settings: GroupSettings,
+}
+
+impl Chain {
+    pub(super) fn open(node: &StoppedNode, id: &ChannelId) -> anyhow::Result<Self> {
+        let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
+        let dir = node.config.data_dir.join("ledger").join(id.as_str());
+        let (ledger, damage) = Ledger::open_front(&dir)?;
+        if join.number == 0 {
+            ledger.append(0, join.encoded.clone()).context("the ledger does not begin with the join block")?;
+        }
+        let exchange = Exchange::open(&node.request.folder, id)?;
+        let chain = Self { join, ledger, dir, exchange, settings: node.config.group_settings.clone() };
+        if let Some(damage) = damage {
+            chain.say(format!("this node keeps only the blocks before the damage in its ledger: {}", damage.found));
+        }
+        Ok(chain)
+    }
+
+    pub(super) fn id(&self) -> &ChannelId {
+        self.join.config.channel_id()
+    }
+
+    /// Prints a line for the operator. A closed output stops no step.
+    pub(super) fn say(&self, line: impl Display) {
+        // Sources choose some of the words.
+        let line = escaped(line.to_string().into(), |out, _| out.push('?'));
+        let _ = writeln!(std::io::stdout(), "{}: {line}", self.id());
+    }
+
+    pub(super) fn block(&self, number: u64) -> anyhow::Result<Block> {
+        let stored = self.ledger.read(number)?.with_context(|| format!("block {number} is not in the ledger"))?;
+        Ok(Block::decode(stored.encoded())?)
+    }
+
+    /// The end of the chain before block `next`.
+    pub(super) fn end_before(&self, next: u64) -> anyhow::Result<ChainEnd> {
+        let newest = next.checked_sub(1).context("no block comes before block 0")?;
+        let previous_hash = self.block(newest)?.header.unwrap_or_default().hash();
+        let last_config = last_config(&self.ledger, newest)?;
+        Ok(ChainEnd { next, previous_hash, last_config, config: Arc::new(config_of(&self.ledger, last_config)?) })
+    }
+
+    /// The proposal in the folder, checked against the certified chain here.
+    pub(super) fn proposal(&self) -> anyhow::Result<Proposal> {
+        let blocks = self.exchange.proposal()?.context("the folder holds no proposal: run `propose` first")?;
+        let first = blocks.first().and_then(|block| block.header.as_ref()).context("the proposal is empty")?.number;
+        let height = self.ledger.certified_height();
+        anyhow::ensure!(first <= height, "the proposal begins at block {first}, and no source has block {height}");
+        Proposal::check(self.end_before(first)?, blocks).context("the proposal is not valid")
+    }
+
+    /// The recovery block of the folder's proposal, if this node has stored it with its certificate.
+    pub(super) fn recovered(&self) -> anyhow::Result<Option<Tip>> {
+        // The step that needs the proposal reports what is wrong with the file.
+        let blocks = self.exchange.proposal().ok().flatten();
+        let Some(header) = blocks.and_then(|mut blocks| blocks.pop()?.header) else { return Ok(None) };
+        let stored = self.ledger.read(header.number)?.filter(|stored| stored.certified && stored.header == header);
+        Ok(stored.map(|_| Tip { number: header.number, header_hash: header.hash() }))
+    }
+
+    /// The group whose members sign each block of a proposal, and last the group that goes on after it.
+    pub(super) fn groups(&self, proposal: &Proposal) -> anyhow::Result<Vec<OrderingGroup>> {
+        let first = proposal.blocks().first().context("the proposal is empty")?;
+        let spans = consenter_spans(&self.ledger)?;
+        let moves = span_of(&spans, first.header.number).map_or(0, |span| span.moves);
+        let mut group = ordering_group_after(&first.config, moves, &self.settings)?;
+        let mut groups = Vec::new();
+        for config in proposal.blocks().iter().map(|it| &it.config).chain([&proposal.end().config]) {
+            if !group.is_of(config) {
+                group = group.coming(config)?;
+            }
+            groups.push(group.clone());
+        }
+        Ok(groups)
+    }
+}
+
+/// The newest block of a chain that ends so.
+pub(super) const fn tip_of(end: &ChainEnd) -> Tip {
+    Tip { number: end.next.saturating_sub(1), header_hash: end.previous_hash }
+}

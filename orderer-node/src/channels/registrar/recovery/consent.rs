@@ -1,0 +1,175 @@
+//! The steps by which a node gives up its old group: `sign` and `apply`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::certificate::CertificateVerifier;
+use block_store::group::{OrderingGroup, contact_of};
+use block_store::ledger::Tip;
+use fabric_channel::recovery::{Memory, Proposal, Proposed};
+use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
+use fabric_proto::block::Slot;
+use fabric_proto::common::{Block, Metadata, MetadataSignature};
+use fabric_proto::metadata::{block_metadata, last_config_index, parse_signatures_slot, signatures_slot};
+use futures::future::join_all;
+use mod_smart::Voters;
+use prost::Message as _;
+use replica_host::tls::ALPN_FRONTEND;
+
+use super::StoppedNode;
+use super::chain::{Chain, tip_of};
+use super::copying::{Fork, check_anchor};
+use crate::channels::registrar::former_groups::ended_note;
+use crate::channels::registrar::join_block::signature_style;
+use crate::channels::verified_chain::good_signatures;
+use crate::execution::signer::BlockSigner;
+
+impl StoppedNode {
+    /// Looks for every reason not to sign.
+    pub(super) async fn prepare_signing(&self, chain: &Chain) -> anyhow::Result<()> {
+        if self.read_all(chain).await?.is_some() {
+            return Ok(());
+        }
+        let proposal = chain.proposal()?;
+        let groups = chain.groups(&proposal)?;
+        let (Some(last), [.., old, new]) = (proposal.blocks().last(), &groups[..]) else { bail!("no proposal") };
+        self.check_stopped(old, &last.config).await?;
+        self.check_memory(chain, &proposal)?;
+        let is_member = groups.iter().rev().skip(1).any(|group| self.keys.membership(group).is_some());
+        ensure!(is_member, "this node is no consenter, so its signature counts for nothing: go on with `apply`");
+        let is_fenced = self.store.fenced()?.contains(&new.plain_id());
+        ensure!(!is_fenced, "the update leads to a group that was given up too: name a higher incarnation");
+        Ok(())
+    }
+
+    pub(super) fn sign(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        if let Some(tip) = chain.recovered()? {
+            return Ok(tip);
+        }
+        // Read again, so checked again: the folder may be on a disk that others write to.
+        let proposal = chain.proposal()?;
+        self.check_memory(chain, &proposal)?;
+        let groups = chain.groups(&proposal)?;
+        self.fence(chain, &groups)?;
+        self.store.note_signed(proposal.links()).context("cannot note what this node signs")?;
+        let (signer, mut signatures, mut id) = (BlockSigner::new(Arc::clone(&self.keys.identity)), Vec::new(), 0);
+        for (Proposed { header, block, config }, group) in proposal.blocks().iter().zip(&groups) {
+            let Some(me) = self.keys.membership(group).map(|membership| membership.me) else {
+                signatures.push(MetadataSignature::default());
+                continue;
+            };
+            id = group.consenter(me).map_or(id, |consenter| consenter.id);
+            signatures.push(signer.sign(signature_style(config, group, me), &slot0(block)?.value, &header.der())?);
+        }
+        chain.exchange.write_signatures(&proposal, id, &signatures)?;
+        let tip = tip_of(proposal.end());
+        let hash = hex::encode(tip.header_hash);
+        chain.say(format!("consenter {id} has left its old group, and signed recovery block {} ({hash})", tip.number));
+        Ok(tip)
+    }
+
+    pub(super) async fn apply(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        self.read_named(chain).await?;
+        check_anchor(chain)?;
+        let proposal = chain.proposal()?;
+        let (groups, signatures) = (chain.groups(&proposal)?, chain.exchange.signatures(&proposal)?);
+        let mut certified = Vec::new();
+        for (at, (proposed, group)) in proposal.blocks().iter().zip(&groups).enumerate() {
+            let Proposed { header, .. } = proposed;
+            match chain.ledger.read(header.number)? {
+                Some(own) if own.header != *header => {
+                    let (ours, theirs) = (own.header.hash().to_vec(), header.hash().to_vec());
+                    bail!(Fork { number: header.number, ours, theirs })
+                }
+                Some(own) if own.certified => {}
+                _ => certified.push(certify(proposed, group, signatures.iter().filter_map(|list| list.get(at)))?),
+            }
+        }
+        self.fence(chain, &groups)?;
+        for (number, block, slot0) in certified {
+            chain.ledger.append(number, block)?;
+            chain.ledger.certify(number, slot0)?;
+        }
+        chain.ledger.sync()?;
+        // Standalone frontends get the recovered chain from there.
+        self.share(chain).await?;
+        let tip = tip_of(proposal.end());
+        chain.say(format!("stored recovery block {} ({}): start the node", tip.number, hex::encode(tip.header_hash)));
+        Ok(tip)
+    }
+
+    fn check_memory(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
+        // The hash of the newest certified block covers those before it.
+        let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
+        let mut held = self.tail(chain)?.held;
+        held.insert(0, (certified.number, certified.header_hash));
+        let consent = proposal.consent(&Memory { held, signed: self.store.signed()? });
+        consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
+    }
+
+    /// A group that could order with this node needs no recovery. `f` liars cannot make it look so.
+    async fn check_stopped(&self, group: &OrderingGroup, config: &ChannelConfig) -> anyhow::Result<()> {
+        let me = self.keys.membership(group).map(|membership| membership.me);
+        let runs = async |consenter: &Consenter| {
+            let mut contact = contact_of(consenter);
+            contact.address = self.config.addresses.get(&contact.address).cloned().unwrap_or(contact.address);
+            let dialled = tokio::time::timeout(DIAL_TIMEOUT, contact.dial(&self.client_tls, ALPN_FRONTEND)).await;
+            dialled.is_ok_and(|dialled| dialled.is_ok()).then(|| consenter.address())
+        };
+        let answers = join_all(config.consenters().iter().map(runs)).await;
+        let there = group.view().replicas().zip(&answers).filter(|(at, answer)| answer.is_some() || me == Some(*at));
+        let there: Voters = there.map(|(replica, _)| replica).collect();
+        let running: Vec<String> = answers.into_iter().flatten().collect();
+        ensure!(
+            running.is_empty() || !group.view().is_quorum(there),
+            "its group may be alive: the consenters at {} run, and are a quorum with this node. If they cannot order, \
+             stop them first",
+            running.join(", ")
+        );
+        Ok(())
+    }
+
+    /// Durably gives up all of these groups but the last.
+    fn fence(&self, chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<()> {
+        let old = groups.split_last().map_or(groups, |(_, old)| old);
+        chain.ledger.sync()?;
+        self.store.note_fenced(old.iter().map(OrderingGroup::plain_id)).context("cannot fence this node")?;
+        // An earlier release knows only this note.
+        let mut left = self.store.left(chain.id())?;
+        for group in old {
+            left.insert(ended_note(&chain.ledger, group.id())?);
+        }
+        self.store.note_left(chain.id(), &left).context("cannot fence this node")
+    }
+}
+
+/// The number of the block, the block as it is stored, and its certificate.
+fn certify<'a>(
+    Proposed { header, block, config }: &Proposed,
+    group: &OrderingGroup,
+    signatures: impl Iterator<Item = &'a MetadataSignature>,
+) -> anyhow::Result<(u64, bytes::Bytes, bytes::Bytes)> {
+    let offered = Metadata { value: slot0(block)?.value, signatures: signatures.cloned().collect() };
+    let good = good_signatures(&BlockVerifier::new(config), header, offered);
+    ensure!(
+        CertificateVerifier::new(config, Arc::new(group.clone())).is_of_quorum(header, &good),
+        "block {} has valid signatures of {} of {} consenters, which is too few: more operators have to run `sign`",
+        header.number,
+        good.signatures.len(),
+        group.view().n()
+    );
+    let certificate = signatures_slot(good.value, good.signatures);
+    // No signature covers the proposal's other slots.
+    let mut metadata = block_metadata(last_config_index(block)?, bytes::Bytes::new(), Vec::new());
+    metadata.metadata[Slot::Signatures as usize] = certificate.clone();
+    let stored = Block { metadata: Some(metadata), ..block.clone() };
+    Ok((header.number, stored.encode_to_vec().into(), certificate))
+}
+
+fn slot0(block: &Block) -> anyhow::Result<Metadata> {
+    Ok(parse_signatures_slot(block.metadata.as_ref().context("a block without metadata")?)?)
+}
+
+/// A node that works answers sooner.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,0 +1,181 @@
+//! Brings a ledger to the highest certified chain of several sources, verifying each block as a peer does.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::ledger::{Ledger, LedgerError, Tip};
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::Block;
+use futures::future::join_all;
+
+use super::StoppedNode;
+use super::chain::Chain;
+use super::origins::Origin;
+use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
+use crate::channels::registrar::ledgers::statement;
+use crate::channels::registrar::sources::Source;
+use crate::channels::verified_chain::VerifiedChain;
+use crate::client::ClientError;
+
+/// Two chains that cannot both be the channel's.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "two chains differ at block {number}: it has the hash {} here and {} there \
+     (docs/disaster-recovery.md#two-chains-differ)", hex::encode(.ours), hex::encode(.theirs)
+)]
+pub(super) struct Fork {
+    pub(super) number: u64,
+    pub(super) ours: Vec<u8>,
+    pub(super) theirs: Vec<u8>,
+}
+
+impl StoppedNode {
+    /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
+    pub(super) async fn read_named(&self, chain: &Chain) -> anyhow::Result<()> {
+        chain.say(format!("this node has height {}", chain.ledger.certified_height()));
+        self.read(chain, "the folder", Origin::Ledger(&chain.exchange.ledger()?)).await?;
+        let named = self.request.ledgers.iter().map(|dir| (dir, true));
+        for (dir, is_ledger) in named.chain(self.request.blocks.iter().map(|dir| (dir, false))) {
+            ensure!(dir.is_dir(), "{} is no folder", dir.display());
+            let dir = dir.join(chain.id().as_str());
+            let name = dir.display().to_string();
+            match (dir.is_dir(), is_ledger) {
+                (false, _) => chain.say(format!("there is no {name}")),
+                (true, true) => self.read(chain, &name, Origin::Ledger(&Ledger::open(&dir)?)).await?,
+                (true, false) => self.read(chain, &name, Origin::files(&dir)?).await?,
+            }
+        }
+        let config = newest_config(chain)?;
+        let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, &config, |_| true));
+        let peers = self.request.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
+        for source in orderers.chain(peers) {
+            let origin = Origin::Deliver(&source, None);
+            if origin.newest().await.is_err_and(|error| is_not_found(&error)) {
+                chain.say(format!("{} does not have the channel", source.name()));
+                continue;
+            }
+            self.read(chain, source.name(), origin).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads from the endpoints in the channel's configuration. They may be down, and may lie.
+    pub(super) async fn read_endpoints(&self, chain: &Chain) -> anyhow::Result<()> {
+        let sources = self.puller.sources(&newest_config(chain)?);
+        let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
+        let answers = join_all(sources.values().map(async |source| Origin::Deliver(source, None).newest().await)).await;
+        for ((name, source), answer) in sources.into_iter().zip(answers) {
+            if let Err(error) = answer {
+                chain.say(format!("{name} does not answer: {error:#}"));
+                continue;
+            }
+            match self.read(chain, name, Origin::Deliver(source, None)).await {
+                Err(error) if error.is::<Fork>() || error.is::<LedgerError>() => return Err(error),
+                Err(error) => chain.say(format!("left out: {error:#}")),
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the operators' folder the certified blocks that it lacks.
+    pub(super) async fn share(&self, chain: &Chain) -> anyhow::Result<()> {
+        let shared = chain.exchange.ledger()?;
+        self.copy(chain, &mut Origin::Ledger(&chain.ledger), &shared).await.context("writing to the folder")?;
+        Ok(shared.sync()?)
+    }
+
+    async fn read(&self, chain: &Chain, name: &str, mut origin: Origin<'_>) -> anyhow::Result<()> {
+        let height = self.copy(chain, &mut origin, &chain.ledger).await.with_context(|| name.to_owned())?;
+        chain.say(format!("{name} has height {height}"));
+        Ok(chain.ledger.sync()?)
+    }
+
+    /// Returns the height of the origin.
+    async fn copy(&self, chain: &Chain, origin: &mut Origin<'_>, ledger: &Ledger) -> anyhow::Result<u64> {
+        let Some(newest) = origin.newest().await? else { return Ok(0) };
+        if newest < ledger.certified_height() {
+            compare(chain, ledger, &origin.block(newest, newest).await?, newest)?;
+            return Ok(newest + 1);
+        }
+        let first = origin.first().await?;
+        if first > ledger.certified_height() {
+            self.begin_at(chain, origin, first, ledger).await.context("it is pruned")?;
+        }
+        let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
+        while verified.next() <= newest {
+            let number = verified.next();
+            let block = origin.block(number, newest).await?;
+            check_link(&verified, &block)?;
+            let block = verified.verify(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+            let own = ledger.read(number)?.map(|own| own.header.hash());
+            let own = own.or((number == chain.join.number).then_some(chain.join.header_hash));
+            if let Some(own) = own.filter(|own| *own != block.hash()) {
+                bail!(Fork { number, ours: own.to_vec(), theirs: block.hash().to_vec() });
+            }
+            block.store(ledger)?;
+            verified.advance(block);
+        }
+        Ok(verified.next())
+    }
+
+    /// Begins an empty ledger where a pruned one does. One that holds blocks would lose them.
+    async fn begin_at(&self, chain: &Chain, origin: &mut Origin<'_>, first: u64, to: &Ledger) -> anyhow::Result<()> {
+        ensure!(
+            to.height() <= 1,
+            "it begins at block {first}, and the ledger here ends with block {}: name a source that has the blocks \
+             between, or move the shorter ledger away",
+            to.height() - 1
+        );
+        let mut kept = KeptBlocks::below(first);
+        while let Some(number) = kept.wanted() {
+            kept.push(origin.block(number, number).await?)?;
+        }
+        let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
+        Ok(to.begin_after(&start.blocks, &statement::sign(self.identity(), chain.id(), start.last)?)?)
+    }
+}
+
+/// Nothing vouches for a chain until it holds the join block.
+pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
+    let (number, height) = (chain.join.number, chain.ledger.certified_height());
+    let stored = chain.ledger.read(number)?.filter(|_| number < height);
+    let stored = stored.with_context(|| format!("no source has the certified chain up to the join block {number}"))?;
+    let is_same = stored.header.hash() == chain.join.header_hash;
+    ensure!(is_same, "{} holds another chain than the join block's: move it away", chain.dir.display());
+    Ok(())
+}
+
+/// An origin that has nothing new may still have another chain.
+fn compare(chain: &Chain, ledger: &Ledger, theirs: &Block, number: u64) -> anyhow::Result<()> {
+    let Some(ours) = ledger.read(number)?.filter(|ours| Some(&ours.header) != theirs.header.as_ref()) else {
+        return Ok(());
+    };
+    let before = VerifiedChain::below(ledger, number)?;
+    check_link(&before, theirs)?;
+    let theirs = before.verify(chain.id(), theirs).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+    // Anybody can make a genesis block.
+    ensure!(number > 0, "it has another genesis block");
+    bail!(Fork { number, ours: ours.header.hash().to_vec(), theirs: theirs.hash().to_vec() })
+}
+
+fn check_link(chain: &VerifiedChain, next: &Block) -> Result<(), Fork> {
+    match (chain.previous_hash(), &next.header) {
+        (Some(ours), Some(header)) if chain.is_contradicted_by(next) => {
+            Err(Fork { number: chain.next() - 1, ours: ours.to_vec(), theirs: header.previous_hash.to_vec() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The newest configuration that the join block vouches for.
+fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
+    if check_anchor(chain).is_err() {
+        return Ok(chain.join.config.clone());
+    }
+    Ok(ChannelConfig::clone(&chain.end_before(chain.ledger.certified_height())?.config))
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == "NOT_FOUND")
+}

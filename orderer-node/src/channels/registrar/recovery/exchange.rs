@@ -1,0 +1,134 @@
+//! A channel's part of the folder that operators pass on. Nothing that is read from it is trusted.
+//!
+//! Lists of blocks and of signatures are `common.BlockData` messages, so that each is replaced as a whole.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use block_store::ledger::Ledger;
+use bytes::Bytes;
+use fabric_channel::recovery::Proposal;
+use fabric_proto::ChannelId;
+use fabric_proto::common::{Block, BlockData, MetadataSignature};
+use prost::Message;
+use replica_host::disk::{DirDisk, Disk as _};
+
+pub(super) struct Exchange(DirDisk);
+
+impl Exchange {
+    /// The channels in the operators' folder.
+    pub(super) fn channels(folder: &Path) -> anyhow::Result<BTreeSet<ChannelId>> {
+        let entries = match fs::read_dir(folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
+            entries => entries.with_context(|| format!("cannot read {}", folder.display()))?,
+        };
+        let channels = entries.flatten().filter(|entry| entry.path().join(LEDGER).is_dir());
+        Ok(channels.filter_map(|entry| ChannelId::new(entry.file_name().to_str()?).ok()).collect())
+    }
+
+    pub(super) fn open(folder: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
+        Ok(Self(DirDisk::open(folder.join(channel.as_str())).context("cannot use the operators' folder")?))
+    }
+
+    /// The highest certified chain that an operator has found so far.
+    pub(super) fn ledger(&self) -> anyhow::Result<Ledger> {
+        let dir = self.0.root().join(LEDGER);
+        Ledger::open(&dir).with_context(|| format!("if {} is damaged, delete it and gather again", dir.display()))
+    }
+
+    /// The blocks without certificate that consenters have left here.
+    pub(super) fn tails(&self) -> anyhow::Result<Vec<Block>> {
+        let mut blocks = Vec::new();
+        for name in self.names(TAIL)? {
+            blocks.extend(self.read_list::<Block>(&name)?.unwrap_or_default());
+        }
+        Ok(blocks)
+    }
+
+    pub(super) fn write_tail(&self, consenter: u32, blocks: &[Block]) -> anyhow::Result<()> {
+        let name = format!("{TAIL}{consenter}");
+        if blocks.is_empty() { Ok(self.0.remove(&name)?) } else { self.write_list(&name, blocks) }
+    }
+
+    pub(super) fn update_path(&self) -> PathBuf {
+        self.0.root().join(UPDATE)
+    }
+
+    pub(super) fn update(&self) -> anyhow::Result<Option<Bytes>> {
+        self.read(UPDATE)
+    }
+
+    pub(super) fn write_update(&self, envelope: &[u8]) -> anyhow::Result<()> {
+        Ok(self.0.replace(UPDATE, NEW, envelope)?)
+    }
+
+    pub(super) fn proposal(&self) -> anyhow::Result<Option<Vec<Block>>> {
+        self.read_list(PROPOSAL)
+    }
+
+    pub(super) fn write_proposal(&self, blocks: &[Block]) -> anyhow::Result<()> {
+        self.write_list(PROPOSAL, blocks)
+    }
+
+    /// For each signer of this proposal, a signature for each block. A file that does not parse counts for nothing.
+    pub(super) fn signatures(&self, proposal: &Proposal) -> anyhow::Result<Vec<Vec<MetadataSignature>>> {
+        let names = self.names(&signatures_prefix(proposal))?;
+        Ok(names.iter().filter_map(|name| self.read_list(name).ok()?).collect())
+    }
+
+    pub(super) fn write_signatures(
+        &self,
+        proposal: &Proposal,
+        consenter: u32,
+        signatures: &[MetadataSignature],
+    ) -> anyhow::Result<()> {
+        self.write_list(&format!("{}{consenter}", signatures_prefix(proposal)), signatures)
+    }
+
+    fn names(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
+        Ok(self.0.list()?.into_iter().filter(|name| name.starts_with(prefix)).collect())
+    }
+
+    fn read_list<M: Message + Default>(&self, name: &str) -> anyhow::Result<Option<Vec<M>>> {
+        let decode = |bytes: Bytes| BlockData::decode(bytes)?.data.into_iter().map(M::decode).collect();
+        let list: Result<_, prost::DecodeError> = self.read(name)?.map(decode).transpose();
+        list.with_context(|| format!("{} is damaged: copy it again", self.0.root().join(name).display()))
+    }
+
+    fn write_list(&self, name: &str, list: &[impl Message]) -> anyhow::Result<()> {
+        let data = list.iter().map(|entry| entry.encode_to_vec().into()).collect();
+        Ok(self.0.replace(name, NEW, &BlockData { data }.encode_to_vec())?)
+    }
+
+    fn read(&self, name: &str) -> anyhow::Result<Option<Bytes>> {
+        let path = self.0.root().join(name);
+        path.exists().then(|| read_file(&path)).transpose()
+    }
+}
+
+/// Reads a file that somebody else has written.
+pub(super) fn read_file(path: &Path) -> anyhow::Result<Bytes> {
+    let read = || {
+        let found = fs::metadata(path)?;
+        ensure!(found.is_file() && found.len() <= FILE_BYTES_MAX, "it is no file of at most {FILE_BYTES_MAX} bytes");
+        Ok(fs::read(path)?.into())
+    };
+    read().with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// The hash of the recovery block covers all that comes before it.
+fn signatures_prefix(proposal: &Proposal) -> String {
+    format!("signatures-{}-", hex::encode(&proposal.end().previous_hash[..8]))
+}
+
+/// Bounds a tail too.
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
+
+const LEDGER: &str = "ledger";
+const TAIL: &str = "tail-";
+const UPDATE: &str = "update.pb";
+const PROPOSAL: &str = "proposal";
+const NEW: &str = "NEW";

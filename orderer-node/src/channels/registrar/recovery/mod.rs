@@ -1,0 +1,205 @@
+//! The steps by which operators bring channels back after their group has lost too many disks
+//! (docs/disaster-recovery.md; the reasons are in docs/internals/disaster-recovery.md).
+//!
+//! Each step works on the data folder of a stopped node, and on a folder that the operators pass on. It may be repeated
+//! or killed at any point. [`fabric_channel::recovery`] decides what may be signed.
+
+mod chain;
+mod consent;
+mod copying;
+mod exchange;
+mod journals;
+mod origins;
+mod proposing;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use fabric_proto::ChannelId;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
+use replica_host::tls::identity::TlsIdentity;
+
+use self::chain::Chain;
+use self::exchange::Exchange;
+use super::JOINED;
+use super::join_block::{JoinBlock, OurKeys};
+use super::sources::Puller;
+use super::store::JoinStore;
+use crate::config::{CertificateFiles, Resolved};
+
+/// A step of the procedure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Step {
+    /// Every operator: exchange blocks with the folder and the sources, and draft the update.
+    Gather,
+    /// One operator: make the recovery block from the update that the administrators have signed.
+    Propose,
+    /// Every operator: give up the old group for good, and sign the proposal.
+    Sign,
+    /// Every operator: store the proposal, once a quorum has signed it.
+    Apply,
+}
+
+/// What an operator asks for.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Request {
+    /// The step to take.
+    pub(crate) step: Step,
+    /// The folder that the operators pass on. Use a new one for each recovery.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) folder: PathBuf,
+    /// The genesis block or a config block of a channel that this node has lost. The node trusts it.
+    #[arg(long, value_name = "FILE")]
+    join: Vec<PathBuf>,
+    /// Work only on this channel. Without it: on those in the folder, and `gather` on all of this node too.
+    #[arg(long, value_name = "NAME")]
+    channel: Vec<ChannelId>,
+    /// A peer to read blocks from.
+    #[arg(long, value_name = "HOST:PORT")]
+    peer: Vec<String>,
+    /// A follower or frontend to read blocks from. The endpoints in the channel's configuration are always asked.
+    #[arg(long, value_name = "HOST:PORT")]
+    orderer: Vec<String>,
+    /// A copy of the folder `ledger` of a node, or `channels` of a standalone frontend.
+    #[arg(long, value_name = "DIR")]
+    ledgers: Vec<PathBuf>,
+    /// A folder with a folder for each channel, which holds files named NUMBER.block.
+    #[arg(long, value_name = "DIR")]
+    blocks: Vec<PathBuf>,
+    /// The MSP folder of the identity that reads from peers. They seldom admit an orderer's.
+    #[arg(long, value_name = "DIR", requires = "reader_msp_id")]
+    reader_msp_dir: Option<PathBuf>,
+    /// Its MSP ID.
+    #[arg(long, value_name = "ID", requires = "reader_msp_dir")]
+    reader_msp_id: Option<String>,
+    /// The TLS certificate to show to peers, instead of this node's.
+    #[arg(long, value_name = "FILE", requires = "reader_tls_key")]
+    reader_tls_cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE", requires = "reader_tls_cert")]
+    reader_tls_key: Option<PathBuf>,
+}
+
+/// A node that does not run. Its data folder is locked for as long as this lives.
+#[derive(Debug)]
+pub(crate) struct StoppedNode {
+    config: Resolved,
+    request: Request,
+    store: JoinStore,
+    joined: BTreeSet<ChannelId>,
+    keys: OurKeys,
+    /// What it shows to other nodes.
+    client_tls: TlsIdentity,
+    /// Reads from orderers.
+    puller: Puller,
+    /// Reads from peers.
+    reader: Puller,
+}
+
+/// What a step has done to a channel.
+#[derive(Debug)]
+pub(crate) struct Done {
+    pub(crate) channel: ChannelId,
+    /// The recovery block; for `gather`, the newest certified one.
+    pub(crate) block: u64,
+    pub(crate) hash: [u8; 32],
+}
+
+impl StoppedNode {
+    /// Locks the data folder and loads the keys.
+    pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
+        let (store, joins) = JoinStore::open(&config.data_dir.join(JOINED)).map_err(|error| {
+            let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
+            anyhow::Error::new(error).context(if is_busy { "stop the node first" } else { "the data folder" })
+        })?;
+        if let Some(channel) = joins.removing.first() {
+            anyhow::bail!("channel {channel} is being removed: start the node once, so that it finishes that");
+        }
+        let msp =
+            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
+        let identity = Arc::new(msp.identity().clone());
+        let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
+        let files = config.mesh_identity.as_ref().context("the node has no certificate for other nodes")?;
+        let tls_key = SigningKey::load_matching(&files.key, load(files)?.spki()?.der())?;
+        let client_tls = load(config.mesh_client_identity.as_ref().unwrap_or(files))?;
+        let server_tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
+        let reader_tls = request.reader_tls_cert.as_ref().zip(request.reader_tls_key.as_ref());
+        let reader_tls = reader_tls.map(|(certificate, key)| TlsIdentity::load(certificate, key)).transpose()?;
+        let reader = match request.reader_msp_dir.as_ref().zip(request.reader_msp_id.as_ref()) {
+            Some((dir, id)) => Arc::new(LocalMsp::load(dir, id)?.identity().clone()),
+            None => Arc::clone(&identity),
+        };
+        Ok(Self {
+            puller: Puller::new(Arc::clone(&identity), &client_tls, server_tls.as_ref()),
+            reader: Puller::new(reader, reader_tls.as_ref().unwrap_or(&client_tls), None),
+            keys: OurKeys { identity, tls: Some(Arc::new(tls_key)) },
+            joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
+            config,
+            request,
+            store,
+            client_tls,
+        })
+    }
+
+    /// What this node signs with.
+    pub(crate) fn identity(&self) -> &SigningIdentity {
+        &self.keys.identity
+    }
+
+    /// Takes the step for each channel, prints what it finds, and adds each channel that it finishes to `done`.
+    pub(crate) async fn take_step(&mut self, done: &mut Vec<Done>) -> anyhow::Result<()> {
+        let mut chains = Vec::new();
+        for channel in self.channels()? {
+            chains.push(Chain::open(self, &channel).with_context(|| format!("channel {channel}"))?);
+        }
+        // A fence holds for all channels of a group, so none is signed unless all can be.
+        if self.request.step == Step::Sign {
+            for chain in &chains {
+                self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
+            }
+        }
+        for chain in &chains {
+            let taken = match self.request.step {
+                Step::Gather => self.gather(chain).await,
+                Step::Propose => self.propose(chain).await,
+                Step::Sign => self.sign(chain),
+                Step::Apply => self.apply(chain).await,
+            };
+            let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
+            done.push(Done { channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
+        }
+        Ok(())
+    }
+
+    /// The channels to work on. Joins those whose join blocks are given.
+    fn channels(&mut self) -> anyhow::Result<BTreeSet<ChannelId>> {
+        let Request { step, folder, join, channel: named, .. } = &self.request;
+        for path in join.iter().chain(&self.config.channels) {
+            let join = read_join_block(path).with_context(|| format!("join block {}", path.display()))?;
+            let channel = join.config.channel_id();
+            if (named.is_empty() || named.contains(channel)) && self.joined.insert(channel.clone()) {
+                self.store.keep(channel, &join.encoded)?;
+            }
+        }
+        let mut channels: BTreeSet<_> = named.iter().cloned().collect();
+        if channels.is_empty() {
+            channels = Exchange::channels(folder)?;
+            channels.extend(self.joined.iter().filter(|_| *step == Step::Gather).cloned());
+        }
+        ensure!(!channels.is_empty(), "{} holds no channel: begin with `gather` and --join", folder.display());
+        if let Some(unknown) = channels.difference(&self.joined).next() {
+            anyhow::bail!(
+                "this node has not joined channel {unknown}: give its genesis block or a config block with --join, or \
+                 name the other channels with --channel"
+            );
+        }
+        Ok(channels)
+    }
+}
+
+fn read_join_block(path: &Path) -> anyhow::Result<JoinBlock> {
+    JoinBlock::decode(std::fs::read(path)?.into()).map_err(anyhow::Error::msg)
+}

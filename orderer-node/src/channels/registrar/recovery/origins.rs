@@ -1,0 +1,93 @@
+//! The places that may hold certified blocks: Deliver services, ledgers and block files.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use block_store::ledger::Ledger;
+use bytes::Bytes;
+use fabric_proto::block::Slot;
+use fabric_proto::common::Block;
+use prost::Message as _;
+use tokio::time::timeout;
+
+use super::exchange::read_file;
+use crate::channels::registrar::move_detection::the_one;
+use crate::channels::registrar::sources::Source;
+use crate::client::{Content, DeliverClient, Position, Seek};
+
+/// Where blocks are read. None of them is verified yet.
+pub(super) enum Origin<'a> {
+    /// With the open stream, and the number of the block that comes next on it.
+    Deliver(&'a Source, Option<Box<(DeliverClient, u64)>>),
+    Ledger(&'a Ledger),
+    Files(BTreeMap<u64, PathBuf>),
+}
+
+impl Origin<'_> {
+    /// The files named `NUMBER.block` in a folder.
+    pub(super) fn files(dir: &Path) -> anyhow::Result<Self> {
+        let entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
+        let numbered = |path: PathBuf| Some((path.file_name()?.to_str()?.strip_suffix(".block")?.parse().ok()?, path));
+        Ok(Self::Files(entries.flatten().filter_map(|entry| numbered(entry.path())).collect()))
+    }
+
+    /// The number of its newest block. None if it has no block.
+    pub(super) async fn newest(&self) -> anyhow::Result<Option<u64>> {
+        Ok(match self {
+            Self::Deliver(source, _) => Some(number_at(source, Position::Newest).await?),
+            Self::Ledger(ledger) => ledger.certified_height().checked_sub(1),
+            Self::Files(files) => files.last_key_value().map(|(number, _)| *number),
+        })
+    }
+
+    /// The block from which on it has all.
+    pub(super) async fn first(&self) -> anyhow::Result<u64> {
+        Ok(match self {
+            Self::Deliver(source, _) => number_at(source, Position::Oldest).await?,
+            Self::Ledger(ledger) => ledger.first(),
+            // Files only continue a chain: a gap among them is an error.
+            Self::Files(_) => 0,
+        })
+    }
+
+    /// Block `number`, without what a peer has added. Those up to `last` are asked for with it.
+    pub(super) async fn block(&mut self, number: u64, last: u64) -> anyhow::Result<Block> {
+        let missing = || format!("it lacks block {number}");
+        let mut block = match self {
+            Self::Deliver(source, stream) => {
+                let mut blocks = match stream.take().filter(|open| open.1 == number) {
+                    Some(open) => open.0,
+                    None => source.open(Seek::range(number, last), ANSWER_TIMEOUT).await?,
+                };
+                let block =
+                    timeout(BLOCK_TIMEOUT, blocks.next()).await.with_context(missing)??.with_context(missing)?;
+                *stream = (number < last).then(|| Box::new((blocks, number + 1)));
+                block
+            }
+            Self::Ledger(ledger) => Block::decode(ledger.read(number)?.with_context(missing)?.encoded())?,
+            Self::Files(files) => Block::decode(read_file(files.get(&number).with_context(missing)?)?)?,
+        };
+        if let Some(metadata) = &mut block.metadata {
+            metadata.metadata.iter_mut().skip(Slot::LastConfig as usize + 1).for_each(|slot| *slot = Bytes::new());
+        }
+        Ok(block)
+    }
+}
+
+async fn number_at(source: &Source, position: Position) -> anyhow::Result<u64> {
+    // A pruned orderer begins a range of several blocks at its first, and answers a range of one with block 0.
+    let seek = Seek { from: position, to: Position::Newest, content: Content::Blocks };
+    let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
+    let block = match position {
+        Position::Newest => the_one(&mut blocks).await?,
+        _ => timeout(BLOCK_TIMEOUT, blocks.next()).await??.context("no block")?,
+    };
+    Ok(block.header.context("a block without a header")?.number)
+}
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A block may have 100 MB.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,0 +1,132 @@
+//! The steps that lead to a proposal: `gather` and `propose`. Neither commits a node to anything.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, anyhow};
+use block_store::ledger::Tip;
+use bytes::Bytes;
+use fabric_channel::authoring::edit::set_incarnation;
+use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
+use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
+use fabric_channel::{ConfigChange, ExpiryCheck, config_transaction};
+use fabric_proto::common::{Block, SignatureHeader};
+use fabric_proto::{Envelope, canonical};
+
+use super::StoppedNode;
+use super::chain::{Chain, tip_of};
+use super::copying::check_anchor;
+use crate::channels::registrar::block_policy;
+use crate::channels::registrar::join_block::group_of;
+
+impl StoppedNode {
+    pub(super) async fn gather(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        if let Some(tip) = self.read_all(chain).await? {
+            return Ok(tip);
+        }
+        let (end, tail) = self.contribute(chain).await?;
+        // Another operator may have drafted it, and administrators may have signed that.
+        let fits = |update: Bytes| {
+            let envelope = SignedUpdate::read(&update).ok().map(|update| update.to_unsigned_envelope());
+            let envelope = envelope.and_then(|envelope| Envelope::decode(envelope).ok());
+            envelope.is_some_and(|envelope| Outcome::of(end.config.bundle(), &envelope, ExpiryCheck::Skip).is_ok())
+        };
+        if !chain.exchange.update()?.is_some_and(fits) {
+            let mut desired = end.config.bundle().tree().clone();
+            set_incarnation(&mut desired, end.next_incarnation().context("there is no higher incarnation")?)?;
+            chain.exchange.write_update(&UpdateDraft::new(end.config.bundle(), &desired)?.envelope())?;
+        }
+        if let Some(flaw) = block_policy::flaw(&end.config) {
+            chain.say(format!("name only sources that you trust: {flaw}"));
+        }
+        let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
+        chain.say(format!(
+            "the certified chain ends with block {} ({}), and {} blocks without a certificate follow; administrators \
+             sign {}",
+            certified.number,
+            hex::encode(certified.header_hash),
+            tail.len(),
+            chain.exchange.update_path().display()
+        ));
+        Ok(certified)
+    }
+
+    pub(super) async fn propose(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        if let Some(tip) = self.read_all(chain).await? {
+            return Ok(tip);
+        }
+        let (end, mut blocks) = self.contribute(chain).await?;
+        let proposal = match standing_proposal(chain, &end)? {
+            Some(proposal) => proposal,
+            None => {
+                let path = chain.exchange.update_path();
+                let update = chain.exchange.update()?.context("the folder holds no update: run `gather` first")?;
+                let envelope = self.wrap(&end, &update).with_context(|| path.display().to_string())?;
+                blocks.push(end.recovery_block(envelope));
+                let proposal = Proposal::check(chain.end_before(chain.ledger.certified_height())?, blocks.clone())?;
+                chain.exchange.write_proposal(&blocks)?;
+                proposal
+            }
+        };
+        let tip = tip_of(proposal.end());
+        chain.say(format!("proposed recovery block {} ({})", tip.number, hex::encode(tip.header_hash)));
+        Ok(tip)
+    }
+
+    /// Reads from every source, unless this node has the recovery block already. Then it returns that block.
+    pub(super) async fn read_all(&self, chain: &Chain) -> anyhow::Result<Option<Tip>> {
+        if chain.recovered()?.is_none() {
+            self.read_named(chain).await?;
+            self.read_endpoints(chain).await?;
+        }
+        check_anchor(chain)?;
+        let recovered = chain.recovered()?;
+        if let Some(tip) = recovered {
+            chain.say(format!("recovery block {} is certified already: only `apply` is left to do", tip.number));
+        }
+        Ok(recovered)
+    }
+
+    /// Puts what this node has into the folder. Returns the tail of all operators, and the end of the chain with it.
+    async fn contribute(&self, chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
+        self.share(chain).await?;
+        let mut end = chain.end_before(chain.ledger.certified_height())?;
+        let differ = |number| anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)");
+        let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
+        if let Some(consenter) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
+            let own = merge_tails(end.next, self.tail(chain)?.blocks).map_err(differ)?;
+            chain.exchange.write_tail(consenter.id, &own)?;
+        }
+        let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
+        for block in &tail {
+            end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
+        }
+        Ok((end, tail))
+    }
+
+    /// Makes the CONFIG envelope, as a frontend does from an update that it is sent.
+    fn wrap(&self, end: &ChainEnd, update: &Bytes) -> anyhow::Result<Bytes> {
+        let now_unix_s = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
+        let mut nonce = [0; 24];
+        aws_lc_rs::rand::fill(&mut nonce).context("the system gives no randomness")?;
+        let sender = SignatureHeader { creator: self.identity().serialised().clone(), nonce: nonce.to_vec().into() };
+        let payload = SignedUpdate::read(update)?.to_payload(&sender, now_unix_s);
+        let envelope = Envelope::decode(canonical::encode(&payload, &self.identity().key().try_sign(&payload)?))?;
+        let change = ConfigChange::evaluate(end.config.bundle(), &envelope, ExpiryCheck::At { now_unix_s })
+            .context("the channel does not accept it; administrators sign it with `channel update sign`")?;
+        Ok(config_transaction::wrap(&change, self.identity(), nonce, now_unix_s)?)
+    }
+}
+
+/// The folder's proposal, unless it is outdated. Once a node has signed it, that node signs no other after the same
+/// blocks. So from then on only a certified block replaces it, and a longer tail does not.
+fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
+    if chain.exchange.proposal()?.is_none() {
+        return Ok(None);
+    }
+    let Ok(proposal) = chain.proposal() else { return Ok(None) };
+    let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
+    let fits =
+        |tip: Tip| proposal.consent(&Memory { held: vec![(tip.number, tip.header_hash)], ..Memory::default() }).is_ok();
+    let is_signed = !chain.exchange.signatures(&proposal)?.is_empty();
+    Ok((fits(certified) && (is_signed || fits(tip_of(end)))).then_some(proposal))
+}
