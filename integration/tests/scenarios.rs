@@ -30,6 +30,11 @@ fn an_hour_at_twice_the_load_changes_no_leader() {
 }
 
 #[test]
+fn dead_leaders_in_a_row_cost_one_timeout() {
+    holds("dead-leaders");
+}
+
+#[test]
 fn a_leader_just_under_the_timeout_costs_little_once_it_is_noticed() {
     holds("slow-leader");
 }

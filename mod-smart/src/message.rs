@@ -105,7 +105,7 @@ pub struct Status {
     pub is_proposed: bool,
     /// Whether the sender has the SYNC of its regency. A leader that has resigned says no.
     pub is_synced: bool,
-    /// The highest regency it asks the others to enter.
+    /// The highest regency it asks the others to enter. Below `regency`, it reports that regency's leader as absent.
     pub wants: Regency,
     /// Whether the sender is non-voting after a disk loss, waiting for readmission.
     pub is_silent: bool,
@@ -113,6 +113,15 @@ pub struct Status {
     pub accept_time: u64,
     /// The newest checkpoint that it knows to be stable.
     pub stable: InstanceId,
+}
+
+impl Status {
+    /// Whether the sender reports the leader of its regency as absent. Release 0.1.0 never sends such a wish, and reads
+    /// it as one for the sender's regency.
+    #[must_use]
+    pub fn reports_absence(&self) -> bool {
+        self.wants < self.regency && !self.is_synced
+    }
 }
 
 /// A decided batch as it is sent during catch-up.

@@ -134,6 +134,7 @@ impl Replica {
             Event::Wake => self.on_wake(now, actions),
         }
         self.end_silence_if_due(now, actions);
+        self.pass_over_absent(now, actions);
         self.deliver_tentatively(actions);
         self.propose(now, actions);
         debug_assert!(self.invariants().is_ok(), "{:?}", self.invariants());
@@ -174,6 +175,7 @@ impl Replica {
         let others = [
             self.pipeline_deadline(),
             self.leader_timeout_deadline(),
+            self.absence_deadline(),
             self.transfer.deadline(),
             self.readmission.deadline(),
         ];
@@ -268,6 +270,7 @@ impl Replica {
     fn on_message(&mut self, now: Time, message: Sealed<Message>, actions: &mut Vec<Action>) {
         let (sender, kind) = (message.sender(), message.value().kind());
         self.readmission.note_sender(sender, message.value());
+        self.note_presence(now, sender, message.value());
         let handled = match message.into_value() {
             Message::Propose(propose) => self.on_propose(now, sender, propose, actions),
             Message::Vote(vote) => self.on_vote(now, vote, actions),
@@ -420,7 +423,7 @@ impl Replica {
             delivered: self.delivered,
             is_proposed: open.is_some_and(|instance| instance.proposal(self.epoch()).is_some()),
             is_synced: self.regencies.is_synced() && !self.has_resigned(),
-            wants: self.regencies.wants(self.me),
+            wants: self.announced_wish(),
             is_silent: self.is_silent(),
             accept_time: self.leader_timeout.accept_time(),
             stable: self.checkpoints.stable_instance(),

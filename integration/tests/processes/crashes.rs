@@ -7,11 +7,16 @@ use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
     hand_over, killings, leader, wiped,
 };
-use integration::client::LoadPlan;
+use integration::client::{Load, LoadPlan, one_chain};
+use integration::dev_network::DevNetwork;
 use integration::loop_disk::LoopDisk;
 use integration::material::Cutting;
 use integration::network::Network;
+use integration::ports::free_ports;
+use integration::site::{NodeId, wait_until};
 use integration::skip::say_skipped;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use replica_host::settings::WrittenSettings;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,6 +27,51 @@ async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
     print!("{}", leader(&three_leaders(LeaderFault::Stop)).await.unwrap());
+}
+
+/// A node counts each regency that begins by its reason, which is `stalled` if the leader before it timed out.
+#[tokio::test(flavor = "multi_thread")]
+async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_second_timeout() {
+    let port = free_ports(7).unwrap().to_string();
+    let network = DevNetwork::start(&["--base-port", &port, "--nodes", "7"]).await.unwrap();
+    let mut before = network.ordering(7).await.unwrap();
+    wait_until("all nodes vote in one regency", async || {
+        before = network.ordering(7).await?;
+        let mut are_alike = true;
+        for id in network.ids() {
+            let ordering = network.ordering(id).await?;
+            are_alike &= ordering.regency == before.regency && ordering.is_synced && !ordering.is_silent;
+        }
+        Ok(are_alike)
+    })
+    .await
+    .unwrap();
+    let dead = [(before.leader + 1) % 7, before.leader].map(|replica| NodeId::from(replica) + 1);
+    let living: Vec<NodeId> = network.ids().into_iter().filter(|id| !dead.contains(id)).collect();
+    let load = Load::start(&network, &living[..2], LoadPlan { rate_per_s: 10, ..LOAD }).unwrap();
+    load.wait_for_more(10).await.unwrap();
+    let count = async |reason: &str| {
+        let mut sum = 0;
+        for &id in &living {
+            sum += network.ordering(id).await.unwrap().regency_changes[reason];
+        }
+        sum
+    };
+    let absent_before = count("absent").await;
+
+    for id in dead {
+        kill(Pid::from_raw(network.file().nodes[id as usize - 1].pid.cast_signed()), Signal::SIGKILL).unwrap();
+    }
+    wait_until("a living node leads", async || {
+        let ordering = network.ordering(living[0]).await?;
+        Ok(ordering.regency >= before.regency + 2 && ordering.is_synced)
+    })
+    .await
+    .unwrap();
+    load.wait_for_more(10).await.unwrap();
+    let outcome = load.stop().await.unwrap();
+    outcome.check(&one_chain(&network, &living).await.unwrap()).unwrap();
+    assert!(count("absent").await > absent_before, "{:?}", network.ordering(living[0]).await.unwrap());
 }
 
 /// Nobody has to wait for a timeout: what that is, is the bound, but for a slow machine.
@@ -76,7 +126,7 @@ async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while
 async fn a_node_that_is_told_to_stop_ends_in_good_order() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let node = network.take(2).unwrap();
-    let status = node.stop(nix::sys::signal::Signal::SIGTERM, integration::site::PATIENCE).unwrap();
+    let status = node.stop(Signal::SIGTERM, integration::site::PATIENCE).unwrap();
     assert!(status.success(), "{status}");
     assert!(network.log(2).contains("stopping"), "{}", network.log(2));
 }

@@ -11,8 +11,10 @@
 //!   the average only has to exceed what the votes explain, unless other leaders were no faster. So a slow leader
 //!   cannot stay just below the first limit, and a group with only slow leaders tries each once.
 //!
-//! [`pace`] measures the times that these limits adapt to.
+//! [`pace`] measures the times that these limits adapt to. [`absence`] spares the timeout of a leader that is plainly
+//! not there.
 
+mod absence;
 mod pace;
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,8 @@ use crate::action::{Action, Recipients};
 use crate::id::{Digest, InstanceId, Regency, ReplicaId, RequestId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, Limits};
 use crate::message::Message;
+use crate::quorum::Voters;
+use absence::Absence;
 use pace::{Measurement, Pace};
 
 /// Why a replica asked to leave a regency.
@@ -46,6 +50,8 @@ pub enum StopReason {
     HandedOver,
     /// The leader restarted and may have forgotten proposals.
     Resigned,
+    /// A quorum heard nothing from the leader of a regency that had not begun, or that leader was non-voting.
+    Absent,
 }
 
 impl std::fmt::Display for StopReason {
@@ -59,6 +65,7 @@ impl std::fmt::Display for StopReason {
             Self::Shown => "a later regency had begun",
             Self::HandedOver => "the leader handed over",
             Self::Resigned => "the leader restarted and resigned",
+            Self::Absent => "an absent leader was passed over",
         })
     }
 }
@@ -71,7 +78,7 @@ pub(crate) struct LeaderTimeout {
     is_started: bool,
     has_offered: bool,
     /// Regencies entered since the last delivery. Each but the first doubles the timeout, so that a leader eventually
-    /// has enough time.
+    /// has enough time. One that follows a leader that this replica reported as absent does not count.
     fruitless: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
@@ -86,6 +93,7 @@ pub(crate) struct LeaderTimeout {
     doublings: u32,
     /// The measurements of recent regencies: at most one for each replica, from the last regency that it led.
     measurements: BTreeMap<Regency, Measurement>,
+    absence: Absence,
 }
 
 impl LeaderTimeout {
@@ -93,10 +101,17 @@ impl LeaderTimeout {
     pub(crate) fn entered(&mut self, now: Time) {
         self.progress = now;
         self.has_offered = false;
-        self.fruitless = self.fruitless.saturating_add(1);
+        if !std::mem::take(&mut self.absence.is_reporting) {
+            self.fruitless = self.fruitless.saturating_add(1);
+        }
         self.certified.clear();
         self.is_measured = false;
         (self.pace, self.long_pace) = (Pace::beginning(now), Pace::beginning(now));
+    }
+
+    /// The regency has begun, so its leader is not absent.
+    pub(crate) const fn begun(&mut self) {
+        self.absence.is_reporting = false;
     }
 
     /// Restarts the timer when this replica starts voting. Earlier waiting is not the leader's fault.
@@ -128,6 +143,7 @@ impl LeaderTimeout {
         self.progress = now;
         self.has_offered = false;
         self.fruitless = 0;
+        self.absence.reported = Voters::NONE;
         self.certified.retain(|at, _| *at > instance);
     }
 
@@ -148,6 +164,7 @@ impl Replica {
             self.regencies.start_clock(now);
             self.leader_timeout.is_started = true;
             self.leader_timeout.progress = now;
+            self.leader_timeout.absence.listens_since = now;
             (self.leader_timeout.pace.since, self.leader_timeout.long_pace.since) = (now, now);
         }
     }

@@ -326,6 +326,7 @@ impl Replica {
         for collect in &sync.collects {
             self.note_peer_progress(now, collect.sender, collect.data.delivered_through());
         }
+        self.leader_timeout.begun();
         self.regencies.sync = Some(sync);
         self.adopt_proofs();
         actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
@@ -424,7 +425,9 @@ impl Replica {
     pub(super) fn follow_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         self.offer_to_forgetful(now, sender, status, actions);
         self.follow_resignation(now, sender, status, actions);
-        self.on_wish(now, sender, status.wants.max(status.regency), actions);
+        // The STOP that follows a report may overtake it, so a report withdraws nothing.
+        let wanted = if status.reports_absence() { self.regencies.wants(sender) } else { status.wants };
+        self.on_wish(now, sender, wanted.max(status.regency), actions);
         self.grant_regency(now, sender, status, actions);
     }
 

@@ -198,6 +198,9 @@ fn status_line(status: &Status) -> String {
     if !status.is_synced {
         line.push_str(", waits for SYNC");
     }
+    if status.reports_absence() {
+        line.push_str(", its leader is absent");
+    }
     if status.wants > status.regency {
         line.push_str(&format!(", wants r{}", status.wants));
     }

@@ -1,6 +1,7 @@
 //! The core in a small deterministic world, one conversation of the protocol in each file.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod absent_leaders;
 mod checkpoints;
 mod crash_only;
 mod dropped;

@@ -68,7 +68,7 @@ impl RegencyChanges {
 }
 
 /// The metric label of each reason.
-const REGENCY_REASONS: [(StopReason, &str); 8] = [
+const REGENCY_REASONS: [(StopReason, &str); 9] = [
     (StopReason::Stalled, "stalled"),
     (StopReason::Overtaken, "overtaken"),
     (StopReason::Slow, "slow"),
@@ -77,6 +77,7 @@ const REGENCY_REASONS: [(StopReason, &str); 8] = [
     (StopReason::Shown, "shown"),
     (StopReason::HandedOver, "handed over"),
     (StopReason::Resigned, "resigned"),
+    (StopReason::Absent, "absent"),
 ];
 
 /// The label of a change whose reason the replica does not know.

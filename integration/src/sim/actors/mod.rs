@@ -12,7 +12,7 @@ mod forger;
 mod hasty;
 pub(crate) mod leading;
 mod lying_helper;
-mod mute;
+pub(crate) mod mute;
 mod pass_through;
 mod regency;
 mod replayer;

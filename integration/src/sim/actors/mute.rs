@@ -38,6 +38,11 @@ pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
     }))
 }
 
+/// One that is as good as dead from this time on.
+pub(crate) fn since(start: std::time::Duration) -> Box<dyn Actor> {
+    Box::new(Mute(Silence::Since(Time(0).after(start))))
+}
+
 impl Actor for Mute {
     fn name(&self) -> &'static str {
         "mute"

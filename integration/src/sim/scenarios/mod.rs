@@ -4,6 +4,7 @@
 //! thousand decisions. The simulator models no processors, so a group's throughput is its batch size divided by the
 //! time of a decision.
 
+mod dead_leaders;
 mod idle;
 mod overload;
 mod place;
@@ -97,6 +98,11 @@ const ALL: &[Scenario] = &[
     Scenario { name: "idle", about: "an idle hour, n = 4", run: idle::flat },
     Scenario { name: "idle-weighted", about: "an idle hour, n = 6 with weights 3-3-1-1-1-1", run: idle::weighted },
     Scenario { name: "overload", about: "an hour at twice the load the group carries, n = 4", run: overload::flat },
+    Scenario {
+        name: "dead-leaders",
+        about: "up to three dead leaders in a row, n = 7 and 10",
+        run: dead_leaders::in_a_row,
+    },
     Scenario {
         name: "slow-leader",
         about: "a leader just under the timeout, and what it costs once noticed, n = 4",

@@ -1,0 +1,107 @@
+//! Passing over an absent leader, so that dead leaders in a row cost one timeout.
+//!
+//! A replica that waits for a regency to begin *reports* its leader if that one says that it is non-voting, or has not
+//! asked for the regency and has sent nothing for longer than a STATUS can take. A report is no STOP, because `f + 1`
+//! STOPs are joined: the faulty replicas and one with a bad link could then skip a correct leader. Replicas send STOP
+//! when a *quorum* reports or asks to leave.
+//!
+//! A report travels in STATUS, as a wish below the sender's regency.
+//! `docs/internals/leader-change.md#absent-leaders` has the argument.
+
+use std::collections::BTreeMap;
+
+use super::StopReason;
+use crate::action::{Action, Recipients};
+use crate::id::{Regency, ReplicaId, Time};
+use crate::message::Message;
+use crate::quorum::Voters;
+use crate::replica::Replica;
+
+/// What this replica has heard from the others, and whom it has reported.
+#[derive(Debug, Default)]
+pub(super) struct Absence {
+    /// The start of this replica: it knows of no silence before.
+    pub(super) listens_since: Time,
+    heard: BTreeMap<ReplicaId, Heard>,
+    /// Whether this replica reports the leader of its regency, which has not begun.
+    pub(super) is_reporting: bool,
+    /// The leaders that it has reported since its last delivery: at most `f`, each once.
+    pub(super) reported: Voters,
+}
+
+/// The last word of another replica.
+#[derive(Debug, Default)]
+struct Heard {
+    at: Time,
+    /// It is non-voting, and does not ask for the regency in which it would vote again.
+    abstains: bool,
+    /// The regency whose leader it reports.
+    reports: Option<Regency>,
+}
+
+impl Replica {
+    /// Notes a sign of life. Any message is one, also a message that is dropped.
+    pub(in crate::replica) fn note_presence(&mut self, now: Time, sender: ReplicaId, message: &Message) {
+        let heard = self.leader_timeout.absence.heard.entry(sender).or_default();
+        heard.at = now;
+        match message {
+            Message::Status(status) => {
+                heard.abstains = status.is_silent && status.wants <= status.regency;
+                heard.reports = status.reports_absence().then_some(status.regency);
+            }
+            Message::Stop(_) => heard.abstains = false,
+            _ => {}
+        }
+    }
+
+    /// When this replica reports the leader of its regency, unless it hears from it before.
+    pub(in crate::replica) fn absence_deadline(&self) -> Option<Time> {
+        let (absence, leader) = (&self.leader_timeout.absence, self.leader());
+        if self.regencies.is_synced() || self.is_silent() || leader == self.me {
+            return None;
+        }
+        let mut reported = absence.reported;
+        if !reported.insert(leader) || self.view.is_any_correct(reported) {
+            return None;
+        }
+        let heard = absence.heard.get(&leader);
+        let since = heard.map_or(absence.listens_since, |heard| heard.at);
+        if heard.is_some_and(|heard| heard.abstains) {
+            return Some(since);
+        }
+        // A leader that took part in the change is alive, and may be busy with its disk. It gets the whole timeout.
+        let has_asked = self.regencies.wants(leader) >= self.regencies.current;
+        (!has_asked).then(|| since.after(self.limits.status_interval + self.timeout() / 2))
+    }
+
+    /// Reports an absent leader, and asks for the next regency when a quorum is for that. Called after each event.
+    pub(in crate::replica) fn pass_over_absent(&mut self, now: Time, actions: &mut Vec<Action>) {
+        if self.regencies.is_synced() {
+            return;
+        }
+        let (current, leader) = (self.regencies.current, self.leader());
+        if self.absence_deadline().is_some_and(|due| now >= due) {
+            self.leader_timeout.absence.reported.insert(leader);
+            self.leader_timeout.absence.is_reporting = true;
+            actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
+        }
+        let absence = &self.leader_timeout.absence;
+        let reports = |replica: ReplicaId| match replica == self.me {
+            true => absence.is_reporting,
+            false => absence.heard.get(&replica).is_some_and(|heard| heard.reports == Some(current)),
+        };
+        let leaving = self.view.replicas().filter(|&it| reports(it) || self.regencies.wants(it) > current).collect();
+        if self.view.is_quorum(leaving) {
+            self.stop(now, StopReason::Absent, actions);
+        }
+    }
+
+    /// What STATUS says in `wants`: the regency that this replica asks for, or its report.
+    pub(in crate::replica) fn announced_wish(&self) -> Regency {
+        let wanted = self.regencies.wants(self.me);
+        match self.leader_timeout.absence.is_reporting && wanted == self.regencies.current {
+            true => Regency(wanted.0.saturating_sub(1)),
+            false => wanted,
+        }
+    }
+}
