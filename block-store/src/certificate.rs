@@ -25,6 +25,7 @@
 
 #[cfg(test)]
 mod tally_tests;
+pub mod time;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

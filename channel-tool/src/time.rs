@@ -2,6 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use block_store::certificate::time::{BlockTime, Reading};
+
 /// Seconds since 1970.
 pub(crate) fn now_unix_s() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs() as i64)
@@ -24,6 +26,20 @@ pub(crate) fn instant(unix_s: i64, nanos: i32) -> String {
         nanos => format!(".{nanos:09}"),
     };
     format!("{}T{hour:02}:{minute:02}:{second:02}{fraction}Z", date(unix_s))
+}
+
+/// `2026-11-21T03:00:00.120Z`
+pub(crate) fn reading(Reading(unix_ms): Reading) -> String {
+    instant((unix_ms / 1_000) as i64, (unix_ms % 1_000 * 1_000_000) as i32)
+}
+
+/// `2026-11-21T03:00:00.120Z, the median of 3 clocks that span 4 ms`
+pub(crate) fn of_block(time: BlockTime) -> String {
+    let clocks = match time.clocks {
+        1 => "by one clock".to_owned(),
+        count => format!("the median of {count} clocks that span {} ms", time.spread_ms),
+    };
+    format!("{}, {clocks}", reading(time.median))
 }
 
 /// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.

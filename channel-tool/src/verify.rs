@@ -20,7 +20,7 @@ use crate::arguments::VerifyArgs;
 use crate::artifact::explained;
 use crate::display::line;
 use crate::failure::usage;
-use crate::files;
+use crate::{files, time};
 use chain::Chain;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.
@@ -58,6 +58,9 @@ fn describe(chain: &Chain, report: &mut String) {
     line!(report, "blocks         {} good", chain.blocks);
     line!(report, "config blocks  {} (sequence {})", chain.config_blocks, chain.sequence());
     line!(report, "last           block {}, header hash {}", chain.number, hex::encode(chain.hash));
+    if let Some(time) = chain.time() {
+        line!(report, "its time       {}", time::of_block(time));
+    }
 }
 
 /// Files by the number of the block in them.

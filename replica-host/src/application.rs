@@ -25,6 +25,10 @@ pub trait Application: Send + 'static {
     /// Executes the next decision.
     fn deliver(&mut self, decision: Decision) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 
+    /// Says whether the batch that is executed next, decided or tentative, is *timely*: this replica has just voted on
+    /// it, so its clock tells when the group ordered it. Not called during replay. The state must not depend on it.
+    fn set_timely(&mut self, _is_timely: bool) {}
+
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;
 

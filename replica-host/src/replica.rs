@@ -187,6 +187,7 @@ pub async fn start_with_format<A: Application>(
         checkpointing,
         misbehaviour: Arc::clone(&handle.misbehaviour),
         observer: Observer::new(Arc::clone(&handle.protocol)),
+        timeliness: effects::timeliness::Timeliness::after(&resends, std::time::Instant::now()),
         own_requests: OwnRequests::new(me, session_of_now()),
         transferring: InstanceId(0),
         progress: Progress::new(handle.status.clone()),

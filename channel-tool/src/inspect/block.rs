@@ -1,5 +1,6 @@
 //! The text output for a block.
 
+use block_store::certificate::time::{BlockTime, Reading};
 use fabric_proto::Envelope;
 use fabric_proto::block::{self, SLOT_COUNT, data_hash};
 use fabric_proto::common::{Block, BlockMetadata, IdentifierHeader, MetadataSignature, SignatureHeader};
@@ -8,6 +9,7 @@ use prost::Message as _;
 
 use super::envelope;
 use crate::display::{self, line};
+use crate::time;
 
 /// The block, then the configuration in it if it is a configuration block.
 pub(super) fn describe(block: &Block, report: &mut String) {
@@ -56,8 +58,21 @@ fn describe_metadata(metadata: &BlockMetadata, report: &mut String) {
         Ok(signed) => {
             line!(report, "  metadata       {count} slots, {form}");
             line!(report, "  signatures     {}", signed.signatures.len());
-            signed.signatures.iter().for_each(|signature| line!(report, "    {}", signer(signature)));
+            for signature in &signed.signatures {
+                let clock = Reading::of(signature).map(|reading| format!(", clock {}", time::reading(reading)));
+                line!(report, "    {}{}", signer(signature), clock.unwrap_or_default());
+            }
+            describe_time(&signed.signatures, report);
         }
+    }
+}
+
+fn describe_time(signatures: &[MetadataSignature], report: &mut String) {
+    let clocks = signatures.iter().filter_map(Reading::of).count();
+    match BlockTime::unverified(signatures) {
+        Some(time) => line!(report, "  time           {} (not verified)", time::of_block(time)),
+        None if clocks > 0 => line!(report, "  time           none: too few signatures have a clock"),
+        None => {}
     }
 }
 

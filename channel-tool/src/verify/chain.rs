@@ -1,17 +1,24 @@
 //! The state of a chain under verification.
 
+use std::sync::Arc;
+
 use anyhow::{Context as _, bail, ensure};
+use block_store::certificate::PushVerifier;
+use block_store::certificate::time::BlockTime;
+use block_store::group::ordering_group;
 use fabric_channel::update;
 use fabric_channel::{BlockVerifier, ChannelConfig, ConfigContent};
 use fabric_proto::Envelope;
-use fabric_proto::common::Block;
-use fabric_proto::metadata::last_config_index;
+use fabric_proto::common::{Block, BlockHeader, BlockMetadata};
+use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
 
 /// The verified tip, with the configuration in force after it.
 #[derive(Debug)]
 pub(super) struct Chain {
-    config: ChannelConfig,
+    config: Arc<ChannelConfig>,
     verifier: BlockVerifier,
+    /// The last block that was verified, without its data, and the configuration that governs it.
+    last: Option<(BlockHeader, BlockMetadata, Arc<ChannelConfig>)>,
     /// Number of the block that holds the configuration in force.
     config_number: u64,
     pub(super) number: u64,
@@ -25,7 +32,7 @@ impl Chain {
     pub(super) fn new(config: ChannelConfig, config_number: u64, number: u64, hash: [u8; 32]) -> Self {
         let verifier = BlockVerifier::new(&config);
         let config_blocks = u64::from(config_number == number);
-        Self { config, verifier, config_number, number, hash, blocks: 1, config_blocks }
+        Self { config: Arc::new(config), verifier, last: None, config_number, number, hash, blocks: 1, config_blocks }
     }
 
     pub(super) fn channel_id(&self) -> &str {
@@ -34,6 +41,14 @@ impl Chain {
 
     pub(super) fn sequence(&self) -> u64 {
         self.config.sequence()
+    }
+
+    /// The time of the last block. Unless the configuration names its settings, the group is taken to have equal
+    /// weights and Byzantine faults: no group of these consenters needs more clocks.
+    pub(super) fn time(&self) -> Option<BlockTime> {
+        let (header, metadata, config) = self.last.as_ref()?;
+        let verifier = PushVerifier::new(config, Arc::new(ordering_group(config).ok()?));
+        verifier.time_of(header, &parse_signatures_slot(metadata).ok()?)
     }
 
     /// Verifies the next block and moves on to it.
@@ -48,9 +63,11 @@ impl Chain {
             named == config_number,
             "block {number}: it names block {named} as the latest configuration block, which is {config_number}"
         );
+        let signed = block.header.clone().zip(block.metadata.clone());
+        self.last = signed.map(|(header, metadata)| (header, metadata, Arc::clone(&self.config)));
         if let Some(config) = next {
             self.verifier = BlockVerifier::new(&config);
-            self.config = config;
+            self.config = Arc::new(config);
             self.config_number = number;
             self.config_blocks += 1;
         }
@@ -129,7 +146,7 @@ mod tests {
         crowded.data = Some(BlockData { data: vec![entry.clone(), entry] });
         assert!(refusal(&crowded).contains("entry 0: a CONFIG envelope has to be alone in its block"));
         let mut other = chain();
-        other.config = ChannelConfig::from_block(&block("raft/genesis")).unwrap();
+        other.config = Arc::new(ChannelConfig::from_block(&block("raft/genesis")).unwrap());
         let error = other.next_config(&real()).unwrap_err().to_string();
         assert_eq!(error, "entry 0 is of channel \"bftch\", not of raftch");
     }

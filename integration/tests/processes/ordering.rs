@@ -1,10 +1,20 @@
 //! Everything that is sent is ordered once, into the same blocks on all nodes.
 
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use block_store::certificate::time::{BlockTime, Reading};
 use bytes::Bytes;
+use fabric_proto::common::{Block, MetadataSignature};
+use fabric_proto::metadata::{SignerHeader, parse_signatures_slot, signature_preimage, signatures_slot};
+use frontend_shim::identity::local_msp::LocalMsp;
 use futures::future::try_join_all;
-use integration::client::{broadcast, key_of, occurrences, one_chain};
-use integration::material::Cutting;
+use integration::administration::channel;
+use integration::client::{blocks, broadcast, key_of, occurrences, one_chain};
+use integration::material::{self, Cutting, ORDERER_MSP_ID};
 use integration::network::Network;
+use orderer_node::client::{DeliverClient, Seek};
+use prost::Message as _;
 
 /// Each envelope goes to two of the four frontends.
 #[tokio::test(flavor = "multi_thread")]
@@ -31,7 +41,102 @@ async fn what_is_sent_through_two_frontends_is_ordered_once_and_alike_on_all_nod
     for block in &chain {
         assert!(block.signers.len() >= 3, "block {} has the signatures of {:?}", block.number, block.signers);
     }
+    let served = blocks(&network.endpoint(4).unwrap(), network.user(), chain.len() as u64 + 1).await.unwrap();
+    let has_time = |block: &&Vec<u8>| BlockTime::unverified(&signatures(&Block::decode(&block[..]).unwrap())).is_some();
+    let timed = served.iter().filter(has_time).count();
+    println!("{timed} of {} blocks have a time", chain.len());
+    assert!(timed > 0, "nodes read their clocks under load too");
 }
+
+/// Node 4 is down at first, so every certificate is that of the other three.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_clock_moves() {
+    let mut network = Network::start(&Cutting { message_count_max: 1, ..Cutting::default() }).await.unwrap();
+    network.kill(4).unwrap();
+    let (endpoint, folder) = (network.endpoint(1).unwrap(), tempfile::tempdir().unwrap());
+    let genesis = folder.path().join("0.block");
+    std::fs::write(&genesis, network.genesis()).unwrap();
+    let verify = || channel(&["verify", text(folder.path()), "--genesis", text(&genesis)]).unwrap();
+    let connection = endpoint.connect().await.unwrap();
+    let mut stream = DeliverClient::open(&connection, network.user(), Seek::from(1)).await.unwrap();
+    let mut last = None;
+    for number in 1..=TIMED_BLOCKS {
+        let sent = now();
+        broadcast(&endpoint, [network.user().transaction_of_size(200)]).await.unwrap();
+        let block = stream.next().await.unwrap().unwrap();
+        let span = sent..=now();
+        let file = folder.path().join(format!("{number}.block"));
+        std::fs::write(&file, block.encode_to_vec()).unwrap();
+        let inspected = channel(&["inspect", text(&file)]).unwrap();
+        let (time, rest) = printed_time(&inspected, "  time ");
+        assert!(span.contains(&time) && rest.ends_with("(not verified)"), "{span:?}\n{inspected}");
+        assert!(rest.starts_with("the median of 3 clocks that span "), "{inspected}");
+        assert_eq!(printed_time(&verify(), "its time ").0, time);
+        last = Some((block, file, span));
+    }
+
+    // Node 4 turns malicious: it signs with a clock that is far off, and serves the signatures that it likes.
+    let (block, file, span) = last.unwrap();
+    let honest = signatures(&block);
+    let serve = |signatures: Vec<MetadataSignature>| {
+        let mut block = block.clone();
+        let metadata = block.metadata.as_mut().unwrap();
+        metadata.metadata[0] = signatures_slot(parse_signatures_slot(metadata).unwrap().value, signatures);
+        std::fs::write(&file, block.encode_to_vec()).unwrap();
+        verify()
+    };
+    for clock in [0, u64::MAX] {
+        let [own, again, forged] = [4, 4, 3].map(|consenter| signed_by_4(&block, consenter, Reading(clock)));
+        let verified = serve([&[own.clone(), again, forged, own], &honest[..2]].concat());
+        let (time, rest) = printed_time(&verified, "its time ");
+        assert!(span.contains(&time) && rest.starts_with("the median of 3 clocks"), "{span:?}\n{verified}");
+        channel(&["inspect", text(&file)]).unwrap();
+    }
+
+    // Node 4 is correct, and signs these blocks when it catches up.
+    network.start_node(4).unwrap();
+    network.wait_for_height(4, TIMED_BLOCKS + 1).await.unwrap();
+    network.wait_until_open().await.unwrap();
+    for block in &blocks(&network.endpoint(4).unwrap(), network.user(), TIMED_BLOCKS + 1).await.unwrap()[1..] {
+        let signatures = signatures(&Block::decode(&block[..]).unwrap());
+        assert!(signatures.iter().filter_map(Reading::of).all(|clock| clock <= *span.end()), "a late clock");
+    }
+}
+
+fn signatures(block: &Block) -> Vec<MetadataSignature> {
+    parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap().signatures
+}
+
+/// A signature with the key of node 4, in the name of this consenter.
+fn signed_by_4(block: &Block, consenter: u32, clock: Reading) -> MetadataSignature {
+    let msp = LocalMsp::load(&material::orderer(4).join("msp"), ORDERER_MSP_ID).unwrap();
+    let header = SignerHeader::from_identifier(consenter, clock.into_nonce(Default::default()));
+    let value = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap().value;
+    let signature = msp.identity().sign(&signature_preimage(&value, &header, &block.header.as_ref().unwrap().der()));
+    header.into_signature(signature.into())
+}
+
+/// The time in the line with this label, and what follows it.
+fn printed_time(report: &str, label: &str) -> (Reading, String) {
+    let line = report.lines().find_map(|line| line.strip_prefix(label)?.trim().split_once(", "));
+    let (time, rest) = line.unwrap_or_else(|| panic!("no time in\n{report}"));
+    let time: prost_types::Timestamp = time.parse().unwrap();
+    (reading(time.try_into().unwrap()), rest.to_owned())
+}
+
+fn now() -> Reading {
+    reading(SystemTime::now())
+}
+
+fn reading(time: SystemTime) -> Reading {
+    Reading(time.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64)
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+const TIMED_BLOCKS: u64 = 5;
 
 const ENVELOPES: usize = 2000;
 

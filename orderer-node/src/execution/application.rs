@@ -1,6 +1,7 @@
 //! The replicated application: it feeds decisions through the block cutter to the signers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use block_store::ledger::{LedgerError, Tip};
 use blockcutter::command::CommandError;
@@ -17,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::channels::catch_up::BlockCatchUp;
+use crate::execution::cut_times::CutTimes;
 use crate::execution::decided::{self, DispatchSlot};
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::resubmission::Resubmissions;
@@ -33,6 +35,9 @@ pub struct Application {
     permissions: Permissions,
     channels: JoinedChannels,
     signing: mpsc::Sender<SigningJob>,
+    cut_times: CutTimes,
+    /// Whether the batch that is executed is one that the group has just ordered.
+    is_timely: bool,
     /// Fetches blocks that the ledgers lack.
     catch_up: BlockCatchUp,
     timers: CutTimers,
@@ -90,6 +95,8 @@ impl Application {
             permissions: Permissions::default(),
             channels,
             signing,
+            cut_times: CutTimes::default(),
+            is_timely: false,
             catch_up,
             timers,
             clock,
@@ -107,6 +114,16 @@ impl Application {
     /// Reports its decisions to the frontend that will be in this slot.
     pub(crate) fn reporting_to(self, dispatch: DispatchSlot) -> Self {
         Self { dispatch, ..self }
+    }
+
+    /// Notes there when each block was cut.
+    pub(super) fn timing_into(self, cut_times: CutTimes) -> Self {
+        Self { cut_times, ..self }
+    }
+
+    /// See [`replica_host::Application::set_timely`].
+    pub(crate) const fn set_timely(&mut self, is_timely: bool) {
+        self.is_timely = is_timely;
     }
 
     /// Continues from another snapshot of this group, which may name blocks that the ledgers lack. These are fetched
@@ -266,8 +283,7 @@ impl Application {
                 continue;
             }
             self.counts.tentative += 1;
-            let job = SigningJob { block, channel, finality: Finality::Tentative(tentative.regency) };
-            self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))?;
+            self.sign(SigningJob { block, channel, finality: Finality::Tentative(tentative.regency) }).await?;
         }
         Ok(())
     }
@@ -405,8 +421,18 @@ impl Application {
         }
         channel.served.traffic().production().on_block(&block, epoch, Instant::now().into_std());
         channel.served.trace_decided(block.header.number);
-        let job = SigningJob { block, channel, finality: Finality::Decided };
-        self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))
+        self.sign(SigningJob { block, channel, finality: Finality::Decided }).await
+    }
+
+    /// A late block gets no reading of the clock, because a faulty member could use it to move the block's time.
+    async fn sign(&mut self, job: SigningJob) -> Result<(), Fault> {
+        if self.is_timely {
+            self.cut_times.note(&job.block);
+        }
+        let since = Instant::now();
+        self.signing.send(job).await.map_err(|_| Fault::Ended("signing"))?;
+        self.is_timely &= since.elapsed() <= SIGNING_WAIT_MAX;
+        Ok(())
     }
 
     fn on_skipped(&mut self, channel: Option<&ChannelId>, reason: &SkipReason) {
@@ -423,6 +449,9 @@ impl Application {
         }
     }
 }
+
+/// After a longer wait for the signer, the remaining blocks of a batch are late.
+const SIGNING_WAIT_MAX: Duration = Duration::from_secs(1);
 
 fn tip_of(tip: blockcutter::Tip) -> Tip {
     Tip { number: tip.number, header_hash: tip.header_hash }

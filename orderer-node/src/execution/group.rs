@@ -20,6 +20,7 @@ use replica_host::work_pool::WorkPool;
 use tokio::sync::{mpsc, watch};
 
 use super::application::{Application, ApplicationCounts};
+use super::cut_times::CutTimes;
 use super::decided::DispatchSlot;
 use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
@@ -98,9 +99,9 @@ pub struct GroupHandle {
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
-    let signer = BlockSigner::new(setup.identity);
+    let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
     let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
-    tokio::spawn(signer::run(jobs, signer.clone(), sign.clone(), faults.clone()));
+    tokio::spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
 
     let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
     let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
@@ -142,7 +143,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         // A steady clock: overload of this node must not delay a cut by timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
-        let application = application.reporting_to(Arc::clone(&dispatch));
+        let application = application.reporting_to(Arc::clone(&dispatch)).timing_into(cut_times.clone());
         check_ledgers(&application, &view)?;
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());

@@ -68,6 +68,10 @@ impl replica_host::Application for OrderingService {
         Ok(())
     }
 
+    fn set_timely(&mut self, is_timely: bool) {
+        self.application.set_timely(is_timely);
+    }
+
     fn snapshot(&self) -> Bytes {
         self.application.snapshot()
     }

@@ -12,6 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aws_lc_rs::rand;
+use block_store::certificate::time::Reading;
 use block_store::ledger::LedgerError;
 use block_store::tentative_blocks::TentativeBlock;
 use blockcutter::CutBlock;
@@ -27,6 +28,7 @@ use replica_host::stages::Stage;
 use replica_host::work_pool::{PoolError, WorkPool};
 use tokio::sync::mpsc;
 
+use crate::execution::cut_times::{CutTimes, READINGS_MAX};
 use crate::execution::joined::JoinedChannel;
 pub use crate::execution::signature_style::SignatureStyle;
 use crate::fault::{Fault, Faults};
@@ -38,6 +40,8 @@ pub const BLOCKS_SIGNING_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct BlockSigner {
     identity: Arc<SigningIdentity>,
+    /// Without them, no signature carries a clock.
+    cut_times: Option<CutTimes>,
 }
 
 /// A block on its way to its ledger.
@@ -55,7 +59,12 @@ impl BlockSigner {
     /// Signs with this identity.
     #[must_use]
     pub const fn new(identity: Arc<SigningIdentity>) -> Self {
-        Self { identity }
+        Self { identity, cut_times: None }
+    }
+
+    /// Puts these readings into the signatures of the blocks that come as jobs.
+    pub(super) fn timed_by(self, cut_times: CutTimes) -> Self {
+        Self { cut_times: Some(cut_times), ..self }
     }
 
     /// Starts the threads that sign. Those for a token mostly wait, so there is one for each of its sessions.
@@ -71,14 +80,26 @@ impl BlockSigner {
         self.identity.key().token().is_some()
     }
 
-    /// Signs a header (as DER) together with the value of the signatures slot. A token blocks the thread.
+    /// Signs a header (as DER) together with the value of the signatures slot. A token blocks the thread. The
+    /// signature carries no clock, because the block may be old.
     ///
     /// # Errors
     /// The system gives no randomness, or the key cannot sign.
     pub fn sign(&self, style: SignatureStyle, value: &[u8], header_der: &[u8]) -> Result<MetadataSignature, Fault> {
-        let mut nonce = [0; NONCE_BYTES];
-        rand::fill(&mut nonce).map_err(|_| Fault::Signing("the system gives no randomness".to_owned()))?;
-        let nonce = Bytes::copy_from_slice(&nonce);
+        self.sign_at(None, style, value, header_der)
+    }
+
+    fn sign_at(
+        &self,
+        reading: Option<Reading>,
+        style: SignatureStyle,
+        value: &[u8],
+        header_der: &[u8],
+    ) -> Result<MetadataSignature, Fault> {
+        let nonce = match reading {
+            Some(reading) => reading.into_nonce(random()?),
+            None => Bytes::copy_from_slice(&random::<NONCE_BYTES>()?),
+        };
         let header = match style {
             SignatureStyle::Creator => SignerHeader::from_creator(self.identity.serialised().clone(), nonce),
             SignatureStyle::Identifier(id) => SignerHeader::from_identifier(id, nonce),
@@ -103,7 +124,8 @@ impl BlockSigner {
     }
 
     fn sign_block(&self, channel: &JoinedChannel, block: &CutBlock) -> Result<MetadataSignature, Fault> {
-        self.sign(channel.style, &block.metadata_value, &block.header.der())
+        let reading = self.cut_times.as_ref().and_then(|times| times.of(block));
+        self.sign_at(reading, channel.style, &block.metadata_value, &block.header.der())
     }
 
     /// Signs in the pool, and waits for a token that fails.
@@ -157,6 +179,12 @@ impl BlockSigner {
     }
 }
 
+fn random<const BYTES: usize>() -> Result<[u8; BYTES], Fault> {
+    let mut bytes = [0; BYTES];
+    rand::fill(&mut bytes).map_err(|_| Fault::Signing("the system gives no randomness".to_owned()))?;
+    Ok(bytes)
+}
+
 /// The encoded block with this node's signature alone.
 fn assemble(block: CutBlock, signature: MetadataSignature) -> Bytes {
     let metadata = block_metadata(block.last_config, ordered_by(block.ordered_by.0), vec![signature]);
@@ -207,6 +235,8 @@ impl Signed {
 const SIGNED_AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 const NONCE_BYTES: usize = 24;
+
+const _: () = assert!(READINGS_MAX > 2 * BLOCKS_SIGNING_MAX);
 
 /// Between attempts. They cost little, because a token that has failed is not called.
 pub(crate) const TOKEN_PAUSE: Duration = Duration::from_millis(200);

@@ -1,5 +1,7 @@
 //! Performs the actions of a replica, in order, once the records before them are durable.
 
+pub(super) mod timeliness;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use mod_smart::{Action, Event, GroupId, InstanceId, Message, Misbehaviour, Recip
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::timeliness::Timeliness;
 use super::actions::{Links, Peers};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
 use super::disk_thread::queue::BatchReceiver;
@@ -32,6 +35,7 @@ pub(super) struct Performer<A: Application> {
     pub checkpointing: Checkpointing<A::Fault>,
     pub misbehaviour: Arc<MisbehaviourCounts>,
     pub observer: Observer,
+    pub timeliness: Timeliness,
     pub own_requests: OwnRequests,
     /// The newest checkpoint whose chunks were asked for.
     pub transferring: InstanceId,
@@ -56,6 +60,7 @@ impl<A: Application> Performer<A> {
     pub(super) async fn run(&mut self, application: &mut A, inputs: &mut Inputs<A::Control>) -> Result<(), A::Fault> {
         let mut retry_at = Instant::now() + RETRY_INTERVAL;
         loop {
+            self.timeliness.wake(Instant::now().into_std());
             let timer = self.progress.due().min(retry_at);
             let timer = application.deadline().map_or(timer, |due| due.min(timer));
             tokio::select! {
@@ -90,6 +95,9 @@ impl<A: Application> Performer<A> {
 
     async fn perform(&mut self, action: Action, application: &mut A) -> Result<(), A::Fault> {
         self.observer.observe(&action);
+        if let Some(is_timely) = self.timeliness.judge(&action, Instant::now().into_std()) {
+            application.set_timely(is_timely);
+        }
         match action {
             Action::Persist(_) => unreachable!("records go to the disk thread before this"),
             Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),

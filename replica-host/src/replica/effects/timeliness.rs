@@ -1,0 +1,113 @@
+//! Tells the batches that this replica executes with the group from those that it executes late.
+//!
+//! A batch is *timely* if this replica has just voted in its instance. That leaves out what it replays or fetches. The
+//! votes that it repeats after a restart do not count, nor do those that it casts while it works off a backlog.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use mod_smart::{Action, InstanceId, Statement};
+
+/// The recent votes of this replica.
+#[derive(Debug)]
+pub(in crate::replica) struct Timeliness {
+    /// The last vote in each instance that is not delivered.
+    voted: BTreeMap<InstanceId, Instant>,
+    /// The last instance in which it had voted before its start.
+    repeated: InstanceId,
+    awake: Instant,
+    /// Until then, messages may have waited while the task was held up.
+    backlog_until: Instant,
+}
+
+impl Timeliness {
+    /// For a replica that starts with these actions.
+    pub(in crate::replica) fn after(resends: &[Action], now: Instant) -> Self {
+        let repeated = resends.iter().filter_map(voted_in).max().unwrap_or_default();
+        Self { voted: BTreeMap::new(), repeated, awake: now, backlog_until: now }
+    }
+
+    /// The task runs, which it does at least once a second unless the application or the system holds it up.
+    pub(super) fn wake(&mut self, now: Instant) {
+        let gap = now.saturating_duration_since(std::mem::replace(&mut self.awake, now));
+        if gap > DELAY_MAX {
+            self.backlog_until = self.backlog_until.max(now + gap.min(BACKLOG_MAX));
+        }
+    }
+
+    /// Notes an action that is about to be performed. If it executes a batch, returns whether that is timely.
+    pub(super) fn judge(&mut self, action: &Action, now: Instant) -> Option<bool> {
+        self.wake(now);
+        let voted = match action {
+            Action::DeliverTentatively(tentative) => self.voted.get(&tentative.instance).copied(),
+            Action::Deliver(decision) => self.take_through(decision.instance),
+            _ => {
+                voted_in(action).into_iter().for_each(|instance| self.vote(instance, now));
+                return None;
+            }
+        };
+        Some(is_recent(voted, now))
+    }
+
+    fn vote(&mut self, instance: InstanceId, now: Instant) {
+        if instance > self.repeated && now >= self.backlog_until {
+            self.voted.insert(instance, now);
+        }
+    }
+
+    fn take_through(&mut self, instance: InstanceId) -> Option<Instant> {
+        let voted = self.voted.get(&instance).copied();
+        self.voted.retain(|open, _| *open > instance);
+        voted
+    }
+}
+
+fn is_recent(voted: Option<Instant>, now: Instant) -> bool {
+    voted.is_some_and(|at| now <= at + DELAY_MAX)
+}
+
+const fn voted_in(action: &Action) -> Option<InstanceId> {
+    match action {
+        Action::Sign(_, Statement::Vote(vote)) => Some(vote.instance),
+        _ => None,
+    }
+}
+
+/// The longest time from a vote to a timely execution, and between two turns of a task that is not held up.
+const DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// A backlog is taken to last as long as its cause, but no longer than this, because the queues are bounded.
+const BACKLOG_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use mod_smart::certificate::{Vote, VoteKind};
+    use mod_smart::{Digest, Epoch, Recipients, Regency, Tentative};
+
+    use super::*;
+
+    #[test]
+    fn only_a_batch_that_follows_a_fresh_vote_is_timely() {
+        let start = Instant::now();
+        let mut timeliness = Timeliness::after(&[vote(1)], start);
+        let mut at = |second, action| timeliness.judge(&action, start + Duration::from_secs(second));
+        assert_eq!((at(0, vote(1)), at(0, execute(1))), (None, Some(false)), "repeated after a restart");
+        assert_eq!(at(1, execute(2)), Some(false), "fetched");
+        assert_eq!((at(1, vote(3)), at(3, execute(3))), (None, Some(true)));
+        assert_eq!(at(5, execute(3)), Some(false), "long after the vote");
+        assert_eq!((at(10, vote(4)), at(12, execute(4))), (None, Some(false)), "held up for five seconds");
+        assert_eq!((at(15, vote(5)), at(15, execute(5))), (None, Some(true)), "the backlog is over");
+        assert!(timeliness.take_through(InstanceId(5)).is_some() && timeliness.voted.is_empty());
+    }
+
+    fn vote(instance: u64) -> Action {
+        let vote =
+            Vote { kind: VoteKind::Write, instance: InstanceId(instance), epoch: Epoch(0), digest: Digest([0; 32]) };
+        Action::Sign(Recipients::All, Statement::Vote(vote))
+    }
+
+    fn execute(instance: u64) -> Action {
+        let (instance, regency) = (InstanceId(instance), Regency(0));
+        Action::DeliverTentatively(Tentative { instance, regency, requests: Vec::new(), skipped: 0 })
+    }
+}
