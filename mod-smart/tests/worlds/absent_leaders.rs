@@ -48,6 +48,17 @@ fn a_successor_that_dies_a_little_later_is_passed_over_when_it_has_been_silent_f
 }
 
 #[test]
+fn a_dead_successor_is_passed_over_though_its_old_stop_has_not_expired() {
+    let mut world = busy(View::flat(GROUP, 7).unwrap(), 1);
+    (0..2).for_each(|node| world.crash(node));
+    for node in 2..7 {
+        world.post(ReplicaId(node), Packet::Bytes(ReplicaId(1), Message::Stop(Regency(1)).encode()));
+    }
+    let pause = pause_until_delivered(&mut world, 2);
+    assert!(pause < TIMEOUT + SLACK, "{pause:?}");
+}
+
+#[test]
 fn a_successor_that_says_that_it_is_non_voting_is_passed_over() {
     let mut world = busy(View::flat(GROUP, 7).unwrap(), 1);
     world.wipe(1);

@@ -1,7 +1,7 @@
 //! Passing over an absent leader, so that dead leaders in a row cost one timeout.
 //!
-//! A replica that waits for a regency to begin *reports* its leader if that one says that it is non-voting, or has not
-//! asked for the regency and has sent nothing for longer than a STATUS can take. A report is no STOP, because `f + 1`
+//! A replica that waits for a regency to begin *reports* its leader if that one says that it is non-voting, or took no
+//! part in the change and has sent nothing for longer than a STATUS can take. A report is no STOP, because `f + 1`
 //! STOPs are joined: the faulty replicas and one with a bad link could then skip a correct leader. Replicas send STOP
 //! when a *quorum* reports or asks to leave.
 //!
@@ -70,8 +70,10 @@ impl Replica {
             return Some(since);
         }
         // A leader that took part in the change is alive, and may be busy with its disk. It gets the whole timeout.
+        // An old STOP shows nothing if its sender had fallen silent before the regency was entered.
+        let due = since.after(self.limits.status_interval + self.timeout() / 2);
         let has_asked = self.regencies.wants(leader) >= self.regencies.current;
-        (!has_asked).then(|| since.after(self.limits.status_interval + self.timeout() / 2))
+        (!has_asked || due <= self.leader_timeout.progress).then_some(due)
     }
 
     /// Reports an absent leader, and asks for the next regency when a quorum is for that. Called after each event.
