@@ -195,7 +195,8 @@ impl BlockCatchUp {
         Ok(true)
     }
 
-    /// Has every source failed to give this channel what it lacks, since the last one gave something?
+    /// Has every source failed to give this channel what it lacks since the last one gave something, and has one said
+    /// that it lacks that too?
     pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.get(channel).is_some_and(|running| running.is_starved.load(Ordering::Relaxed))

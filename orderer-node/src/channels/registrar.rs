@@ -58,6 +58,7 @@ use self::follower::{Follower, Progress};
 use self::hosting::Arrival;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys};
+use self::ledgers::FolderLocks;
 use self::sources::Puller;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
@@ -97,6 +98,7 @@ struct Inner {
     took_over_in: OnceLock<Duration>,
     /// Serialises changes of what is joined.
     change: tokio::sync::Mutex<()>,
+    folders: FolderLocks,
 }
 
 /// What a channel is here.
@@ -169,6 +171,7 @@ impl Registrar {
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
             change: tokio::sync::Mutex::default(),
+            folders: FolderLocks::default(),
         }));
         let inner = Arc::downgrade(&registrar.0);
         registrar.0.channels.set_expected(move |name| {
@@ -292,6 +295,7 @@ impl Inner {
         self.store.begin_removal(id).context("cannot note the removal")?;
         tracing::info!(channel = %id, "removing the channel");
         self.leave(id, entry).await;
+        let _folder = self.folders.of(id).write_owned().await;
         self.finish_removal(id)?;
         self.entries().remove(id);
         Ok(())

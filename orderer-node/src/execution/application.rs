@@ -413,7 +413,8 @@ impl Application {
         if block.header.number < channel.ledger.height() {
             let stored = channel.ledger.read(block.header.number)?;
             // A pruned block is compared through the hash in the next one that is kept.
-            if stored.is_some_and(|stored| stored.header != block.header) {
+            let is_pruned = || channel.ledger.is_pruned(block.header.number);
+            if !stored.map_or_else(is_pruned, |stored| stored.header == block.header) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
             }

@@ -3,7 +3,6 @@
 //! It arrives on the status socket. `POST /prune/CHANNEL/FIRST` drops the blocks below FIRST. A further segment names
 //! the folder of the archive, percent-encoded. The answer is 200 with what was done, or 409 with the reason why not.
 
-use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use axum::Router;
@@ -14,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use fabric_proto::ChannelId;
 use frontend_shim::process::status::PeerUser;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::channels::registrar::Registrar;
@@ -21,16 +21,10 @@ use crate::channels::registrar::Registrar;
 /// The route that asks for a pruning.
 #[must_use]
 pub fn route(channel: &ChannelId, first: u64, archive: Option<&str>) -> String {
-    let mut route = format!("/prune/{channel}/{first}");
-    if let Some(archive) = archive {
-        route.push('/');
-        for byte in archive.bytes() {
-            // Writing to a string cannot fail.
-            let _ =
-                if byte.is_ascii_alphanumeric() { route.write_char(byte.into()) } else { write!(route, "%{byte:02X}") };
-        }
+    match archive {
+        Some(archive) => format!("/prune/{channel}/{first}/{}", utf8_percent_encode(archive, NON_ALPHANUMERIC)),
+        None => format!("/prune/{channel}/{first}"),
     }
-    route
 }
 
 /// What the status socket answers beside the status.

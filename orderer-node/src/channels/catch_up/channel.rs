@@ -42,7 +42,9 @@ pub(super) struct ChannelCatchUp {
     progress: Instant,
     /// The sources that have failed since then.
     failed: BTreeSet<usize>,
-    /// Are they all?
+    /// Has one of them said that it lacks a block?
+    is_lacked: bool,
+    /// Have all failed, and one of them for that reason?
     pub(super) is_starved: Arc<AtomicBool>,
 }
 
@@ -75,6 +77,7 @@ impl ChannelCatchUp {
             reading: None,
             progress: Instant::now(),
             failed: BTreeSet::new(),
+            is_lacked: false,
             is_starved: Arc::default(),
         }
     }
@@ -130,6 +133,7 @@ impl ChannelCatchUp {
         self.progress = Instant::now();
         self.choice.on_progress(self.progress);
         self.failed.clear();
+        self.is_lacked = false;
         self.is_starved.store(false, Ordering::Relaxed);
     }
 
@@ -229,6 +233,7 @@ impl ChannelCatchUp {
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => {
+                self.is_lacked = true;
                 self.choice.put_last(self.source, Instant::now() + limits.silent_avoided);
                 limits.lacking_avoided
             }
@@ -260,7 +265,7 @@ impl ChannelCatchUp {
         };
         if !is_ours {
             self.failed.insert(self.source);
-            self.is_starved.store(self.failed.len() == shared.sources.len(), Ordering::Relaxed);
+            self.is_starved.store(self.is_lacked && self.failed.len() == shared.sources.len(), Ordering::Relaxed);
         }
         // Whatever the failed source still sends would match no request.
         self.hang_up();

@@ -122,6 +122,8 @@ enum PullEnd {
     Contradicted(u64),
     #[error("the ledger: {0}")]
     Ledger(#[from] LedgerError),
+    #[error("the ledger goes on at a later block")]
+    Overtaken,
     #[error("this node is stopping")]
     Stopping,
     #[error("another chain")]
@@ -168,6 +170,9 @@ impl Follower {
             };
             let before = position.next();
             let pulled = self.pull(endpoint, &mut position).await;
+            if position.next() < self.ledger.first() {
+                continue;
+            }
             if position.next() > before {
                 (fruitless, is_lacked) = (0, false);
                 contradicting.clear();
@@ -255,16 +260,22 @@ impl Follower {
         if number == self.join.number && verified.hash() != self.join.header_hash {
             return Err(PullEnd::OtherChain);
         }
-        position.advance(self.store(verified).await?);
+        position.advance(store(&self.ledger, number, verified).await?);
         self.progress.on_advanced(position, &self.join);
         Ok(())
     }
+}
 
-    async fn store(&self, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
-        let ledger = Arc::clone(&self.ledger);
-        let storing = tokio::task::spawn_blocking(move || block.store(&ledger).map(|()| block));
-        Ok(storing.await.map_err(|_| PullEnd::Stopping)??)
+/// A late start may have replaced the chain that the block was verified against. If a source invented that chain, the
+/// ledger refuses the block, and is none the worse for it.
+async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
+    let written = Arc::clone(ledger);
+    let storing = tokio::task::spawn_blocking(move || block.store(&written).map(|()| block));
+    let stored = storing.await.map_err(|_| PullEnd::Stopping)?;
+    if number < ledger.first() {
+        return Err(PullEnd::Overtaken);
     }
+    Ok(stored?)
 }
 
 /// While the join block is ahead, a block is known to exist.
@@ -280,7 +291,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::channels::catch_up::tests::world::World;
+    use crate::channels::catch_up::tests::world::{World, channel};
 
     #[test]
     fn a_pulled_configuration_counts_only_once_the_join_block_has_matched() {
@@ -294,6 +305,23 @@ mod tests {
             progress.on_advanced(&position, &join);
             assert_eq!(progress.config.borrow().sequence(), sequence);
         }
+    }
+
+    #[tokio::test]
+    async fn an_invented_block_that_arrives_after_a_late_start_does_not_fail_the_channel() {
+        let (world, liar) = (World::new(), World::new());
+        let (truth, invented, ledger) = (world.ledger(), liar.ledger(), liar.ledger());
+        world.grow(&truth, 3, 3);
+        liar.grow(&invented, 3, 3);
+        let encoded = |ledger: &Ledger, number| ledger.read(number).unwrap().unwrap().encoded();
+        ledger.begin_after(&[encoded(&truth, 0), encoded(&truth, 2)], b"").unwrap();
+        // Block 1 is dropped here, and block 2 is kept.
+        for number in [1, 2] {
+            let block = prost::Message::decode(encoded(&invented, number)).unwrap();
+            let verified = VerifiedChain::below(&invented, number).unwrap().verify(&channel(), &block).unwrap();
+            assert!(matches!(store(&ledger, number, verified).await, Err(PullEnd::Overtaken)));
+        }
+        assert_eq!(ledger.tip(), truth.tip());
     }
 
     #[test]

@@ -67,6 +67,7 @@ impl Inner {
 
     /// What was pulled is another chain than the join block's: begins again with an empty ledger.
     async fn begin_again(self: &Arc<Self>, id: &ChannelId, join: JoinBlock, attempt: usize) -> anyhow::Result<()> {
+        let _folder = self.folders.of(id).write_owned().await;
         self.throw_away_ledger(id)?;
         self.enter(join, attempt).await
     }

@@ -1,12 +1,12 @@
 //! Manages the ledger folders of this node's channels.
 
 mod archive;
+mod folder_locks;
 pub(super) mod kept_blocks;
 mod late_start;
 mod pruning;
 pub(super) mod statement;
 mod upkeep;
-mod witnesses;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,10 +18,20 @@ use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
+pub(super) use self::folder_locks::FolderLocks;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::store::StoredJoins;
 use super::{Entry, Inner, Prepared};
+
+/// What a change of a ledger's files affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    /// Only blocks that no join or move reads, so those go on meanwhile.
+    OldBlocks,
+    /// The blocks that decide this node's role in the channel.
+    NewestBlocks,
+}
 
 impl Entry {
     /// The ledger of a channel that is ordered or followed.
@@ -49,13 +59,18 @@ impl Inner {
     async fn change_ledger(
         self: &Arc<Self>,
         (id, ledger): (&ChannelId, &Arc<Ledger>),
+        kind: Change,
         change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
         let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
         let changing = tokio::task::spawn_blocking(move || {
-            let _change = inner.change.blocking_lock();
+            let (turn, folder) = (inner.change.blocking_lock(), inner.folders.of(&id));
             let is_same = inner.entries().get(&id).and_then(Entry::ledger).is_some_and(|now| Arc::ptr_eq(now, &ledger));
             anyhow::ensure!(is_same, "channel {id} has been removed or has failed meanwhile");
+            let _in_use = folder.blocking_read();
+            if kind == Change::OldBlocks {
+                drop(turn);
+            }
             change(&ledger)
         });
         changing.await?

@@ -126,6 +126,22 @@ async fn pruned_sources_starve_a_ledger_only_if_no_other_has_the_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sources_that_are_merely_down_do_not_starve_a_ledger() {
+    let world = World::new();
+    let truth = world.ledger();
+    world.grow(&truth, 3, 3);
+    let down = super::BlockSource::new(mod_smart::ReplicaId(1), "down".to_owned(), || {
+        Box::pin(async { Err(std::io::ErrorKind::ConnectionRefused.into()) })
+    });
+    let node = world.node(world.ledger(), vec![down]);
+    assert!(node.start(truth.tip().unwrap()));
+    while node.catch_up.report().retries == 0 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert!(!node.catch_up.is_starved(&channel()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connections_are_closed_in_good_order() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());

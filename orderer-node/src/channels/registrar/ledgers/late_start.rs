@@ -1,7 +1,7 @@
 //! Lets a ledger go on at the start of the others' pruned ledgers, when nobody gives it the blocks before.
 //!
-//! It asks the channel's orderers over Deliver, whether this node orders or follows the channel
-//! (docs/internals/pruning.md#a-late-start).
+//! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
+//! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#a-late-start).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -13,13 +13,13 @@ use block_store::consenter_history::last_config;
 use block_store::ledger::{Ledger, Tip};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use frontend_client::late_start::{LateStart, Witnesses};
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::kept_blocks::{KeptBlocks, Start};
-use super::witnesses::{Witnesses, candidates};
-use super::{archive, statement};
+use super::{Change, archive, statement};
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
@@ -37,14 +37,13 @@ pub(super) struct Want {
 /// Looks for a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
 /// ledger loses by that are archived.
 pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
-    let (since, mut pause, next) = (Instant::now(), PAUSE_MIN, first_want.next);
+    let (mut late, next) = (LateStart::new(first_want.next), first_want.next);
     drop(first_want);
     loop {
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        sleep(late.pause()).await;
         let Some(inner) = registrar.upgrade() else { return };
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
-        if let Err(error) = inner.start_late(&id, &want, since.elapsed() >= PATIENCE, keeps_own).await {
+        if let Err(error) = inner.start_late(&id, &want, &mut late, keeps_own).await {
             tracing::warn!(channel = %id, next, error = format!("{error:#}"),
                 "other orderers say that they have pruned the next block, and \
                  this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
@@ -53,7 +52,8 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
 }
 
 impl Inner {
-    /// The block that a channel waits for, if no source gives it, or its certificate is not complete.
+    /// The block that a channel waits for, if it may be pruned: no source gives it and one lacks it, or its
+    /// certificate stays incomplete although a quorum is in reach.
     pub(super) fn want(&self, id: &ChannelId) -> Option<Want> {
         let collects = self.hosting.collects();
         let (ledger, config, group) = match self.entries().get(id)? {
@@ -68,26 +68,26 @@ impl Inner {
         let next = if collects { ledger.certified_height() } else { ledger.height() };
         let is_wanting = match group {
             Some(group) if ledger.missing().is_some() => self.hosting.find(group)?.group.catch_up.is_starved(id),
-            Some(_) => next < ledger.height(),
+            Some(group) => next < ledger.height() && self.hosting.find(group)?.has_quorum(),
             None => true,
         };
         is_wanting.then_some(Want { ledger, next, config })
     }
 
-    /// Does nothing unless a source says that it has pruned the block. `is_overdue` ends the wait for the others.
+    /// Does nothing unless a source says that it has pruned the block.
     async fn start_late(
         self: &Arc<Self>,
         id: &ChannelId,
         want: &Want,
-        is_overdue: bool,
+        late: &mut LateStart,
         keeps_own: bool,
     ) -> anyhow::Result<()> {
         let sources = self.other_orderers(&want.config);
-        let witnesses = Witnesses::of(&want.config)?;
+        let witnesses = witnesses(&want.config)?;
         let firsts = join_all(sources.iter().map(first_of)).await;
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
-        let mut failures = Vec::new();
-        for (first, name) in candidates(&claims, want.next, &witnesses, is_overdue)? {
+        let mut attempt = late.on_claims(Instant::now().into_std(), &witnesses, &claims);
+        while let Some((first, name)) = attempt.next_start() {
             let _turn = ONE_AT_A_TIME.acquire().await?;
             let known = self.known_config(id, want).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
@@ -95,19 +95,17 @@ impl Inner {
             let start = match fetched.context("it takes too long").and_then(|fetched| fetched) {
                 Ok(start) => start,
                 Err(error) => {
-                    failures.push(format!("{name}: {error:#}"));
+                    attempt.on_failed(name, format!("{error:#}"));
                     continue;
                 }
             };
             let answers = join_all(sources.iter().map(|source| timeout(FETCH_TIMEOUT, confirm(source, &start)))).await;
             let confirming = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
-            if witnesses.include_correct(confirming.map(|(source, _)| source.name())) {
+            if attempt.may_begin(name, confirming.map(|(source, _)| source.name())) {
                 return self.begin_at(id, want, start, keeps_own).await;
             }
-            failures.push(format!("{name}: too few other orderers confirm its blocks"));
         }
-        ensure!(failures.is_empty(), "{}", failures.join("; "));
-        Ok(())
+        attempt.obstacle().map_or(Ok(()), |obstacle| Err(anyhow::Error::msg(obstacle)))
     }
 
     /// Each address once, without that of this node as a consenter.
@@ -162,12 +160,23 @@ impl Inner {
         if self.want(id).is_none_or(|now| now.next != next) {
             return Ok(());
         }
-        self.change_ledger((id, &want.ledger), move |ledger| Ok(ledger.begin_after(&start.blocks, &statement)?))
-            .await?;
+        let begin = move |ledger: &Ledger| Ok(ledger.begin_after(&start.blocks, &statement)?);
+        self.change_ledger((id, &want.ledger), Change::NewestBlocks, begin).await?;
         tracing::warn!(channel = %id, next, first = last.number + 1,
             "the other orderers have pruned the next block: this node goes on at their first one");
         Ok(())
     }
+}
+
+fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
+    let group = group_of(config).map_err(anyhow::Error::msg)?;
+    let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();
+    let mut addresses = Vec::new();
+    for organization in config.orderer_organizations().values() {
+        addresses.extend(organization.endpoints.iter().map(|it| (it.clone(), Some(organization.msp_id.clone()))));
+    }
+    addresses.extend(config.orderer_addresses().iter().map(|it| (it.clone(), None)));
+    Ok(Witnesses::new(group.view().clone(), consenters, addresses))
 }
 
 /// The block from which a source has an unbroken chain.
@@ -206,13 +215,6 @@ async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
 
 /// Bounds the memory for unverified blocks, however many channels wait.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
-
-/// The pauses between attempts.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-
-/// How long a source that may have the block, or has the lowest start, is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How long a source may take for one answer, and for all kept blocks.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use block_store::body::read_body;
 use block_store::consenter_history::consenter_spans;
 use block_store::ledger::{Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use fabric_proto::ChannelId;
+use fabric_proto::common::BlockData;
+use prost::Message as _;
 
-use super::{archive, statement};
+use super::{Change, archive, statement};
 use crate::channels::registrar::takeover::is_asking;
 use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
 
@@ -94,7 +95,7 @@ impl Inner {
             Ok((statement, Some(verify)))
         });
         let (statement, verify) = preparing.await??;
-        self.change_ledger((id, ledger), move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
+        self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
         tracing::info!(channel = %id, first, archived = verify.is_some(), "pruned the ledger");
         Ok(verify)
     }
@@ -148,7 +149,7 @@ fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
     let mut envelopes = 0;
     for number in (ledger.first()..=last).rev() {
         let Some(block) = ledger.read(number)? else { break };
-        envelopes += read_body(&block.data()).map_err(anyhow::Error::msg)?.data.len();
+        envelopes += BlockData::decode(block.data())?.data.len();
         if envelopes >= ORDERED_DIGESTS_MAX {
             return Ok(number);
         }
