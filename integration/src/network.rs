@@ -3,6 +3,9 @@
 //! All files are in a temporary folder. Networks run one at a time, because tests share two processors. When a test
 //! fails, the ends of all logs are printed and the folder is kept. Node 1 is the first leader.
 
+mod long_chain;
+mod pruning;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Deref;
@@ -17,6 +20,8 @@ use replica_host::settings::WrittenSettings;
 use tempfile::TempDir;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+pub use self::long_chain::Filler;
+pub use self::pruning::{output_of, verify_archive};
 use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
@@ -29,6 +34,7 @@ use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 pub struct Network {
     site: Site,
     folder: TempDir,
+    keys: CryptoFolder,
     nodes: BTreeMap<NodeId, Process>,
     variables: BTreeMap<NodeId, Variables>,
     has_failed: bool,
@@ -89,7 +95,8 @@ impl Network {
             accesses.insert(id, access);
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
-        Ok(Self { site, folder, nodes: BTreeMap::new(), variables: BTreeMap::new(), has_failed: false, _alone: alone })
+        let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
+        Ok(Self { site, folder, keys, nodes, variables, has_failed: false, _alone: alone })
     }
 
     /// A network whose nodes all run and take envelopes.

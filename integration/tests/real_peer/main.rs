@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod pruning;
 mod updates;
 
 use integration::client::{blocks, broadcast, key_of, occurrences, one_chain};
