@@ -12,6 +12,7 @@ use super::full_disk::{FullDiskPlan, full_disk};
 use super::hand_over::{HandOverPlan, hand_over};
 use super::killings::{KillingsPlan, killings};
 use super::leader::{LeaderFault, LeaderPlan, leader};
+use super::pruning::{PruningPlan, pruning};
 use super::quiet::{QuietPlan, quiet};
 use super::upgrade::{UpgradePlan, upgrade};
 use super::wiped::{WipedPlan, wiped};
@@ -41,6 +42,8 @@ enum Campaign {
     KillAll(KillAllArgs),
     /// Keep a node down for thousands of blocks; it catches up while the others go on
     CatchUp(CatchUpArgs),
+    /// Prune each node under load, with mistakes and a SIGKILL half-way; then wipe one, and remove a consenter
+    Prune(PruneArgs),
     /// Half load while another program takes a processor: no regency may change
     Quiet(QuietArgs),
     /// Upgrade node by node under load, go back, upgrade again, and raise the level
@@ -145,6 +148,18 @@ struct CatchUpArgs {
 }
 
 #[derive(Clone, Copy, Debug, Args)]
+struct PruneArgs {
+    /// How often each node is pruned
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Repeats the choices of an earlier campaign [default: a new one]
+    #[arg(long, value_name = "S")]
+    seed: Option<u64>,
+    #[command(flatten)]
+    load: LoadArgs,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
 struct QuietArgs {
     /// For how long
     #[arg(long, value_name = "MINUTES", default_value_t = 10)]
@@ -182,6 +197,10 @@ impl CampaignArgs {
                 upgrade(&UpgradePlan { from, load: load.plan(), is_patient: patient }).await
             }
             Campaign::CatchUp(args) => absent(&args.plan()).await,
+            Campaign::Prune(PruneArgs { rounds, seed, load }) => {
+                pruning(&PruningPlan { rounds, seed: seed.unwrap_or_else(|| fastrand::u64(..)), load: load.plan() })
+                    .await
+            }
             Campaign::Quiet(QuietArgs { minutes, calibration }) => {
                 let time = Duration::from_secs(60 * minutes);
                 quiet(&QuietPlan { time, calibration: Duration::from_secs(calibration) }).await
