@@ -27,6 +27,25 @@ pub enum Command {
     Compare(CompareArgs),
     /// What the latency of a PKCS#11 token costs: the time to sign one block, and blocks signed in a second
     Token(TokenArgs),
+    /// Start time, memory, cost per envelope and disk of a node with a long chain, before and after `orderer-node prune`
+    Pruning(PruningArgs),
+}
+
+/// Options of `bench pruning`.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct PruningArgs {
+    /// Blocks of the chain
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    pub blocks: u64,
+    /// Envelopes in each of them
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub block_envelopes: u64,
+    /// Seconds of load, before and after
+    #[arg(long, value_name = "SECONDS", default_value_t = SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    pub seconds: u64,
+    /// Envelopes per second of that load
+    #[arg(long, value_name = "R", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rate: u32,
 }
 
 /// Options of `bench token`.

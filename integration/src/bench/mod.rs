@@ -7,6 +7,7 @@
 //! - [`targets`]: one row per target, beside Fabric's orderer under the same load.
 //! - [`lan`]: figures 6.12 and 6.13 of the thesis.
 //! - [`scale`]: cost against nodes, channels, receivers and the length of the chain, each with a fitted line.
+//! - `pruning`: start, memory, cost and disk of a node with a long chain, before and after it is pruned.
 //! - [`compare`]: the regressions between two tables.
 //! - `token`: the signing of blocks over a token that answers late.
 
@@ -31,8 +32,8 @@ mod token;
 mod yardsticks;
 
 pub use args::{
-    BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, ScaleArgs, ScaleCurve, TargetsArgs,
-    TokenArgs,
+    BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, PruningArgs, ScaleArgs, ScaleCurve,
+    TargetsArgs, TokenArgs,
 };
 pub use machine::MachineFacts;
 pub use numbers::{Line, Spread};
@@ -48,6 +49,7 @@ pub async fn run(args: &BenchArgs) -> anyhow::Result<bool> {
         Command::Targets(args) => targets::run(args).await,
         Command::Lan(args) => lan::run(args).await,
         Command::Scale(args) => scale::run(args).await,
+        Command::Pruning(args) => scale::pruning::run(args).await,
         Command::Compare(args) => compare::run(args).await,
         Command::Token(args) => token::run(args).await,
     }

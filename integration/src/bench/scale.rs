@@ -5,6 +5,7 @@
 //! time.
 
 mod html;
+pub(super) mod pruning;
 
 use serde::{Deserialize, Serialize};
 

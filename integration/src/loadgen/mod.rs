@@ -29,7 +29,7 @@ mod command;
 mod envelopes;
 mod key;
 mod limits;
-mod metrics;
+pub(crate) mod metrics;
 mod mix;
 mod plan;
 mod progress;
