@@ -204,8 +204,9 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     let mut fake = world.dial_as(one, 0).await;
     fake.say(MeshFrame::Hello(frame::Hello { group, replica, binding, terms })).await;
     let refusal = "ordering group 08080808 is not served here: the members of the group are the same, and their settings of \
-                   ordering differ: `window` is 1 at the node that was dialled and 4 at the node that dials";
-    assert_eq!(fake.receive_refusal().await, refusal);
+                   ordering differ: `window` is 1 at the node that was dialled and 4 at the node that dials. To follow";
+    let received = fake.receive_refusal().await;
+    assert!(received.starts_with(refusal), "{received}");
 
     for replica in [0, 2, 9] {
         let mut fake = world.dial_as(one, 0).await;

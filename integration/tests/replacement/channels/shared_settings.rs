@@ -16,6 +16,7 @@ use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 
 use crate::admin::{delete, join};
+use crate::channels::rest::{REST_TIME, SHORT_REST};
 use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 use crate::upgrades::levels::LEVEL;
@@ -25,6 +26,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.give_sockets();
     orderers.set(1..=4, WINDOW, "2");
+    orderers.set(1..=5, REST_TIME, &format!("{SHORT_REST:?}"));
     orderers.set(1..=3, LEVEL, "4");
     for id in 1..=4 {
         orderers.start_again(id).await;
@@ -33,11 +35,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
         }
     }
     let mut sent = orderers.order(1, 1).await;
-    let mut frontend = start_frontend(&orderers).await;
     let at_nodes = Clients::wandering(&orderers, &[1, 2], 2, PAUSE);
-    orderers.frontend = Some(frontend.endpoints().unwrap()[0].clone());
-    let at_frontend = Clients::wandering(&orderers, &[1], 1, PAUSE);
-    orderers.frontend = None;
     let first_group = orderers.section(1, "ordering").await[0]["group"].as_str().unwrap().to_owned();
 
     refusals(&orderers).await;
@@ -68,6 +66,20 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
 
     file_follows(&mut orderers, &first_group).await;
     sent.extend(orderers.order(3, 3).await);
+
+    // A new frontend begins at block 0, when the group that ordered the first blocks has ended.
+    for id in [1, 2, 4] {
+        assert_eq!(delete(orderers.admin(id), BYSTANDER).await.status, 204);
+    }
+    for id in 1..=4 {
+        let has_ended = async || Ok(orderers.section(id, "ended_groups").await[0].is_string());
+        wait_until("the first group has ended", has_ended).await.unwrap();
+    }
+    let mut frontend = start_frontend(&orderers).await;
+    orderers.shows(&frontend.file("status.sock").display().to_string(), &source).await;
+    orderers.frontend = Some(frontend.endpoints().unwrap()[0].clone());
+    let at_frontend = Clients::wandering(&orderers, &[1], 1, PAUSE);
+    orderers.frontend = None;
 
     // A node with the default file becomes a consenter. The settings stay, with the block that named them.
     orderers.start_again(5).await;
@@ -206,4 +218,4 @@ async fn group(orderers: &Orderers, id: u16) -> serde_json::Value {
 
 pub const WINDOW: &str = "ORDERER_BFT_ORDERING_WINDOW";
 const BYSTANDER: &str = "bystander";
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(400);

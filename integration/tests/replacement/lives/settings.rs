@@ -46,7 +46,9 @@ impl Life {
 
         let is_refused = async || {
             let answer = answer(&self.orderers.endpoint(at), forgotten.clone()).await;
-            Ok(answer.is_ok_and(|(status, why)| status == Status::BadRequest && why.contains("make it anew")))
+            Ok(answer.is_ok_and(|(status, why)| {
+                status == Status::BadRequest && why.contains("a change must give it version")
+            }))
         };
         wait_until("the forgotten update is refused", is_refused).await.unwrap();
         if !self.plan.has_bystander && self.consenters.contains(&id) && self.random.bool() {

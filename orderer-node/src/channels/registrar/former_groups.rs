@@ -48,7 +48,9 @@ impl Inner {
         let mut noted = self.store.left(id)?;
         let known = noted.len();
         for span in former {
-            noted.insert(note(ledger, self.hosting.former_group(span)?.id())?);
+            // The plain id still names the group when its folder is gone and the file has other settings.
+            let group = self.hosting.former_group(span)?;
+            noted.extend([note(ledger, group.id())?, note(ledger, group.plain_id())?]);
         }
         if noted.len() > known {
             // If a power loss took the blocks, the node would still need the group.
@@ -112,10 +114,10 @@ impl FormerGroups {
         if self.noted.is_empty() {
             return Ok(false);
         }
-        let group = group.id();
-        let note = note(ledger, group)?;
-        let has_later = has_later && stored_settings::is_known(&self.groups, group);
-        Ok(!has_later && self.noted.contains(&note) || self.noted.contains(&(note + ENDED)))
+        let (plain, note) = (note(ledger, group.plain_id())?, note(ledger, group.id())?);
+        let has_later = has_later && stored_settings::is_known(&self.groups, group.id());
+        let is_left = self.noted.contains(&note) || self.noted.contains(&plain);
+        Ok(!has_later && is_left || self.noted.contains(&(note + ENDED)))
     }
 
     /// The same for the group that orders block `next`, under config `sequence`. Reads files when the sequence changes.
