@@ -96,8 +96,8 @@ pub enum LedgerError {
         /// The number of the refused block.
         number: u64,
     },
-    /// A certificate for a block that is not here.
-    #[error("block {number} cannot be certified, the height is {height}")]
+    /// A block that is to be certified or compared is not here.
+    #[error("block {number} is not in the ledger, the height is {height}")]
     NotStored {
         /// The number of the refused block.
         number: u64,

@@ -46,6 +46,15 @@ impl Ledger {
         number < self.first() && self.state().index.find(number).is_none()
     }
 
+    /// A block that the ledger has reached; `None` if it has been dropped. A block that is absent for another reason is
+    /// an error, so that no caller takes it for checked.
+    pub fn read_unless_pruned(&self, number: u64) -> Result<Option<Arc<StoredBlock>>, LedgerError> {
+        match self.read(number)? {
+            None if !self.is_pruned(number) => Err(LedgerError::NotStored { number, height: self.height() }),
+            stored => Ok(stored),
+        }
+    }
+
     /// The blocks below the first that are kept, in order.
     #[must_use]
     pub fn kept(&self) -> Vec<u64> {

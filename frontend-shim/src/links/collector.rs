@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use block_store::certificate::{PushVerifier, Signed, VerifierError, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Heights, Ledger, LedgerError, StoredBlock};
+use block_store::ledger::{Heights, Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use frontend_client::body_search::{BodySearch, Silence, search};
@@ -212,20 +212,12 @@ impl Collector {
         if self.channel.ledger().height() <= self.number {
             return Ok(false);
         }
-        let Some(stored) = self.read_unless_pruned()? else { return Ok(true) };
+        // The node may just have gone on at the start of a pruned ledger.
+        let Some(stored) = self.channel.ledger().read_unless_pruned(self.number)? else { return Ok(true) };
         if stored.header.hash() != certified.header_hash(self.number) {
             return Err(CollectorError::Diverged(self.number));
         }
         Ok(true)
-    }
-
-    /// The block, which the ledger has reached. The node may just have gone on at the start of a pruned ledger.
-    fn read_unless_pruned(&self) -> Result<Option<Arc<StoredBlock>>, CollectorError> {
-        let ledger = self.channel.ledger();
-        match ledger.read(self.number)? {
-            None if !ledger.is_pruned(self.number) => Err(HistoryError::Missing(self.number).into()),
-            stored => Ok(stored),
-        }
     }
 
     /// Stores the block with a body that a node pushed, or asks for one.
@@ -308,7 +300,7 @@ impl Collector {
     }
 
     fn advance(&mut self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
-        if self.read_unless_pruned()?.is_some_and(|stored| stored.config) {
+        if self.channel.ledger().read_unless_pruned(self.number)?.is_some_and(|stored| stored.config) {
             self.enter_config(self.number)?;
         }
         let hash = certified.header_hash(self.number);

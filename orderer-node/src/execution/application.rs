@@ -411,10 +411,9 @@ impl Application {
         self.counts.envelopes += block.data.len() as u64;
         let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
         if block.header.number < channel.ledger.height() {
-            let stored = channel.ledger.read(block.header.number)?;
+            let stored = channel.ledger.read_unless_pruned(block.header.number)?;
             // A pruned block is compared through the hash in the next one that is kept.
-            let is_pruned = || channel.ledger.is_pruned(block.header.number);
-            if !stored.map_or_else(is_pruned, |stored| stored.header == block.header) {
+            if stored.is_some_and(|stored| stored.header != block.header) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
             }

@@ -84,6 +84,15 @@ fn is_refused_by_earlier_releases(disk: &MemDisk) -> bool {
 }
 
 #[test]
+fn an_absent_block_is_accepted_only_if_it_is_pruned() {
+    let (_, ledger) = whole();
+    ledger.prune(20, b"").unwrap();
+    let read = |number| ledger.read_unless_pruned(number).map(|block| block.map(|block| block.number));
+    assert_eq!([7, 18, 19, 20].map(|number| read(number).unwrap()), [Some(7), None, Some(19), Some(20)]);
+    assert!(matches!(read(HEIGHT), Err(LedgerError::NotStored { number: HEIGHT, .. })));
+}
+
+#[test]
 fn a_ledger_keeps_its_configurations_wherever_it_is_pruned() {
     let ((disk, ledger), (_, truth)) = (whole(), whole());
     assert!(!disk.list().unwrap().iter().any(|name| name.starts_with(BASE_NAME)));
