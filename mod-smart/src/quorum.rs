@@ -246,12 +246,13 @@ impl View {
         }
     }
 
-    /// Whether these members are enough for a new group to begin. A Byzantine view with `f > 0` needs a quorum. Any
-    /// other view needs all members, because a late member cannot be distinguished from one that lost its votes.
+    /// Whether these members are enough for a new group to begin. A Byzantine view with `f > 0` needs `n - f`, which
+    /// may be more than a quorum: a group that lacks a member begins with a leader change. Any other view needs all
+    /// members, because a late member cannot be distinguished from one that lost its votes.
     #[must_use]
     pub fn is_founding_quorum(&self, voters: Voters) -> bool {
         match self.model {
-            FaultModel::Byzantine => self.is_quorum_of_witnesses(voters),
+            FaultModel::Byzantine => self.is_quorum_of_witnesses(voters) && self.is_all_correct(voters),
             FaultModel::Crash => self.heads(voters) == self.n(),
         }
     }

@@ -1,7 +1,7 @@
 //! The part of the report that says what a change of group marks means.
 
 use block_store::group::ordering_group;
-use fabric_channel::{Bundle, ChannelConfig, bft_quorum, group_marks};
+use fabric_channel::{Bundle, ChannelConfig, group_marks};
 
 use crate::display::line;
 
@@ -42,8 +42,7 @@ pub(crate) fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut S
 /// How many members the group of this configuration needs to begin, in words.
 pub(super) fn founders(config: &ChannelConfig) -> String {
     match ordering_group(config) {
-        Ok(group) if !group.view().has_writes() => "all".to_owned(),
-        Ok(group) if !group.settings().heavy().is_empty() => "a quorum by weight".to_owned(),
-        _ => bft_quorum(config.consenters().len()).to_string(),
+        Ok(group) if group.view().has_writes() => (group.view().n() - group.view().f()).to_string(),
+        _ => "all".to_owned(),
     }
 }

@@ -47,8 +47,8 @@ pub(crate) async fn reach(
 }
 
 impl Reach {
-    /// A new group needs a quorum to begin. One that tolerates no fault needs all its members
-    /// (docs/internals/recovery.md#a-lost-disk).
+    /// A new group needs `n - f` members to begin, and a crash-only one needs all
+    /// (docs/internals/recovery.md#a-new-group).
     ///
     /// # Errors
     /// The reachable consenters could not order anything.

@@ -60,6 +60,24 @@ fn a_new_group_begins_without_a_missing_member_which_joins_under_load() {
     }
 }
 
+/// Frontends admit a move by this threshold, and a channel whose new group cannot begin takes no correction.
+#[test]
+fn a_new_group_begins_exactly_if_its_running_members_are_a_founding_quorum() {
+    let heavy = [ReplicaId(0), ReplicaId(1)].into_iter().collect();
+    for view in [View::flat(GROUP, 6).unwrap(), View::weighted(GROUP, 1, 3, heavy).unwrap()] {
+        for running in [view.n() - 2, view.n() - 1] {
+            let present = view.replicas().take(running).collect();
+            assert!(view.is_quorum(present));
+            let mut world = World::empty(view.clone(), limits(), 3);
+            (0..running as u16).for_each(|node| world.start_silent(node));
+            load(&mut world, 1..=4);
+            world.run(30 * SECOND);
+            let has_begun = !world.delivered(0).is_empty();
+            assert_eq!(has_begun, view.is_founding_quorum(present), "{running} of {view:?}");
+        }
+    }
+}
+
 #[test]
 fn a_member_that_comes_for_the_first_time_speaks_at_once_though_the_group_has_begun() {
     let mut world = World::empty(View::flat(GROUP, 4).unwrap(), limits(), 8);
