@@ -62,7 +62,9 @@ impl ChannelLevel {
         config: &ChannelConfig,
         unsupported: impl FnOnce() -> Option<Unsupported>,
     ) -> Result<(), String> {
-        if self.in_force() > Level::FIRST {
+        // The first release cannot read a group mark. So a change of settings refuses nobody, although its new group
+        // stays at level 1 while a member is down.
+        if self.in_force() > Level::FIRST || config.has_group_marks() {
             return Ok(());
         }
         let Some(what) = unsupported().filter(|_| self.is_readable(config)) else { return Ok(()) };
@@ -94,7 +96,24 @@ impl ChannelLevel {
 
 #[cfg(test)]
 mod tests {
+    use fabric_channel::Bundle;
+    use fabric_channel::authoring::edit::set_group_mark;
+    use fabric_proto::common::Block;
+    use prost::Message as _;
+
     use super::*;
+
+    #[test]
+    #[allow(clippy::unwrap_used)]
+    fn a_channel_with_a_group_mark_admits_the_certificates_of_level_2_at_level_1() {
+        let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
+        let plain = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
+        let mut tree = plain.bundle().tree().clone();
+        set_group_mark(&mut tree, "MOD_SMART_", Some("MOD_SMART_INCARNATION_1")).unwrap();
+        let marked = ChannelConfig::from_bundle(Bundle::from_tree(plain.channel_id().as_str(), tree).unwrap()).unwrap();
+        let admits = |config| ChannelLevel::default().admit(config, || Some(Unsupported::P224)).is_ok();
+        assert_eq!((admits(&plain), admits(&marked)), (false, true));
+    }
 
     #[test]
     fn a_level_that_is_carried_along_is_not_in_force_before_the_next_group_has_risen() {
