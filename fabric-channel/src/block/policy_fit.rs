@@ -6,6 +6,9 @@
 //!
 //! The analysis over-approximates the policy: any signer that could satisfy a leaf may be assigned to it, in any order
 //! of signatures. So a policy that is reported to need a quorum does need one.
+//!
+//! The result decides whether an update may name tentative blocks, and all members must agree on that. So any change of
+//! it, also of the bounds or of how steps are counted, needs a new level.
 
 use crate::config::channel_config::ChannelConfig;
 use crate::config::consenter::Consenter;
