@@ -8,14 +8,15 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::{http1, http2};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, TE};
+use hyper::rt::Executor;
 use hyper::{HeaderMap, Request, Uri};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use replica_host::tls;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Where spans go, and how.
 pub(super) struct Collector {
@@ -39,8 +40,13 @@ pub(super) enum Protocol {
 
 pub(super) struct Connection {
     sender: Sender,
-    _driver: AbortOnDropHandle<hyper::Result<()>>,
+    _tasks: DropGuard,
 }
+
+/// Runs the tasks of one connection until that is dropped. Left alone, those of HTTP/2 keep the socket and its buffers
+/// until their last frames are written, and a collector may never read them.
+#[derive(Clone, Default)]
+struct Tasks(CancellationToken);
 
 enum Sender {
     Http(http1::SendRequest<Full<Bytes>>),
@@ -85,14 +91,21 @@ impl Collector {
     async fn shake_hands(&self, stream: impl Socket + 'static) -> anyhow::Result<Connection> {
         // Boxed, so that both protocols are compiled once.
         let io = TokioIo::new(Box::new(stream) as Box<dyn Socket>);
-        let (sender, driver) = match self.protocol {
-            Protocol::Http => http1::handshake(io).await.map(|(it, driver)| (Sender::Http(it), tokio::spawn(driver))),
-            Protocol::Grpc => {
-                let shaken = http2::handshake(TokioExecutor::new(), io).await;
-                shaken.map(|(it, driver)| (Sender::Grpc(it), tokio::spawn(driver)))
+        let tasks = Tasks::default();
+        let _tasks = tasks.0.clone().drop_guard();
+        let sender = match self.protocol {
+            Protocol::Http => {
+                let (sender, driver) = http1::handshake(io).await?;
+                tasks.execute(driver);
+                Sender::Http(sender)
             }
-        }?;
-        Ok(Connection { sender, _driver: AbortOnDropHandle::new(driver) })
+            Protocol::Grpc => {
+                let (sender, driver) = http2::handshake(tasks.clone(), io).await?;
+                tasks.execute(driver);
+                Sender::Grpc(sender)
+            }
+        };
+        Ok(Connection { sender, _tasks })
     }
 
     async fn call(&self, sender: &mut Sender, body: Bytes) -> anyhow::Result<Bytes> {
@@ -118,9 +131,9 @@ impl Collector {
         if self.protocol == Protocol::Http {
             return Ok(body.to_bytes());
         }
-        // A refusal may come in the headers.
-        let status = tonic::Status::from_header_map(body.trailers().unwrap_or(&head.headers));
-        let code = status.context("the answer is not gRPC")?.code();
+        // A refusal may come in the headers. Only the code is read: tonic panics at details that are no base64.
+        let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
+        let code = tonic::Code::from_bytes(status.context("the answer is not gRPC")?.as_bytes());
         ensure!(code == tonic::Code::Ok, "the answer is gRPC status {code:?}");
         let framed = body.to_bytes();
         Ok(framed.slice(GRPC_PREFIX_BYTES.min(framed.len())..))
@@ -136,9 +149,65 @@ impl Sender {
     }
 }
 
+impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Tasks {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 const GRPC_PREFIX_BYTES: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use hyper::Response;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioExecutor;
+    use tokio::io::{AsyncWriteExt as _, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refusal_with_unreadable_details_is_a_failure_like_any_other() {
+        let (collector, (ours, theirs)) = (grpc_collector(), duplex(1 << 16));
+        let refuse = service_fn(|_| async {
+            let response = Response::builder().header("grpc-status", 14).header("grpc-status-details-bin", "?");
+            response.body(Full::<Bytes>::default())
+        });
+        let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        tokio::spawn(server.serve_connection(TokioIo::new(theirs), refuse));
+        let mut connection = collector.shake_hands(ours).await.unwrap();
+        let error = collector.call(&mut connection.sender, Bytes::new()).await.unwrap_err();
+        assert_eq!(error.to_string(), "the answer is gRPC status Unavailable");
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_is_given_up_closes_although_the_collector_reads_nothing() {
+        // Room for the preface of HTTP/2, and not for its first frame.
+        let (ours, mut theirs) = duplex(25);
+        drop(grpc_collector().shake_hands(ours).await.unwrap());
+        let closing = async {
+            while theirs.write(&[]).await.is_ok() {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(Duration::from_secs(10), closing).await.unwrap();
+    }
+
+    /// It is never dialled.
+    fn grpc_collector() -> Collector {
+        Collector {
+            address: String::new(),
+            url: Uri::from_static("http://collector.invalid/export"),
+            protocol: Protocol::Grpc,
+            tls: None,
+            headers: HeaderMap::new(),
+            timeout: Duration::ZERO,
+        }
+    }
+}

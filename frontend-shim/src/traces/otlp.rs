@@ -1,6 +1,6 @@
 //! Turns traces into spans, and writes them as an `ExportTraceServiceRequest` of OTLP.
 //!
-//! The names of attributes and of the spans `Broadcast.*` are those proposed for Fabric's orderer (docs/traces.md#spans).
+//! `docs/traces.md#spans` lists the spans and their attributes.
 
 use std::time::{Instant, UNIX_EPOCH};
 
