@@ -20,7 +20,6 @@ use fabric_channel::ChannelConfig;
 use fabric_channel::config_transaction::{self, ConfigTransactionReject};
 use fabric_channel::filters::{self, FilterReject};
 use fabric_proto::canonical::CanonicalError;
-use fabric_proto::common::HeaderType;
 use fabric_proto::{ChannelId, Envelope, EnvelopeError};
 use mod_smart::Client;
 
@@ -253,7 +252,7 @@ impl From<ConfigTransactionReject> for EnvelopeReject {
 /// The first defect of the envelope.
 pub fn admit_envelope(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {
     let envelope = admit(channel, envelope)?;
-    if HEADER_TYPES_REFUSED.iter().any(|&refused| envelope.header_type() == i32::from(refused)) {
+    if !filters::is_ordinary(&envelope) {
         return Err(EnvelopeReject::HeaderType(envelope.header_type()));
     }
     Ok(envelope)
@@ -368,7 +367,3 @@ fn admit(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeRejec
     }
     Ok(envelope)
 }
-
-/// Any other number is ordered like an ordinary envelope, as Fabric does.
-const HEADER_TYPES_REFUSED: [HeaderType; 3] =
-    [HeaderType::Config, HeaderType::ConfigUpdate, HeaderType::OrdererTransaction];

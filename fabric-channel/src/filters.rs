@@ -15,7 +15,7 @@ mod readers;
 
 use std::fmt;
 
-use fabric_proto::common::SignatureHeader;
+use fabric_proto::common::{HeaderType, SignatureHeader};
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, EnvelopeError, go};
 use thiserror::Error;
@@ -214,6 +214,13 @@ impl Unverified {
         }
         Err(Unsatisfied { shortfall: policy.shortfall(signer.as_slice()).into(), idemix_msp })
     }
+}
+
+/// May the envelope stand among others in a block? An unknown header type may, as in Fabric.
+#[must_use]
+pub fn is_ordinary(envelope: &Envelope) -> bool {
+    let special = [HeaderType::Config, HeaderType::ConfigUpdate, HeaderType::OrdererTransaction];
+    !special.map(i32::from).contains(&envelope.header_type())
 }
 
 /// True while ordinary envelopes are refused and only orderer organizations may write: the state is maintenance, and

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
-use fabric_proto::common::{Block, BlockData, BlockHeader};
-use fabric_proto::metadata::{block_metadata, last_config_index, ordered_by, parse_signatures_slot};
+use fabric_proto::common::{Block, BlockData, BlockHeader, BlockMetadata};
+use fabric_proto::metadata::{block_metadata, ordered_by};
 use fabric_proto::{Envelope, block};
 use thiserror::Error;
 
@@ -52,7 +52,7 @@ pub struct Proposal {
 pub struct Proposed {
     /// The block's header.
     pub header: BlockHeader,
-    /// The whole block.
+    /// The whole block, with the metadata to sign and no signature.
     pub block: Block,
     /// The configuration whose consenters have to sign it.
     pub config: Arc<ChannelConfig>,
@@ -65,6 +65,8 @@ pub struct Memory {
     pub held: Vec<(u64, Hash)>,
     /// The blocks of earlier proposals that it has signed, by the hash of their predecessors.
     pub signed: BTreeMap<Hash, Hash>,
+    /// Has it seen the channel move away from the group that the recovery block ends? This outlives its ledger.
+    pub has_seen_move: bool,
 }
 
 /// Why a block cannot follow a chain.
@@ -89,10 +91,13 @@ pub enum Refusal {
     /// Two proposals compete.
     #[error("this node has signed another block {0} in an earlier proposal")]
     Signed(u64),
+    /// The proposal builds on a chain that lacks a move.
+    #[error("this node has seen the channel move to a later group, which is beyond the proposal")]
+    Moved,
 }
 
 impl ChainEnd {
-    /// Goes on after a block that has no certificate, if a correct group could have cut it.
+    /// Goes on after a block that has no certificate, if a correct group could have cut it. Its metadata do not count.
     ///
     /// # Errors
     /// [`Flaw`]; nothing has changed then.
@@ -103,13 +108,6 @@ impl ChainEnd {
         let header = header.ok_or_else(|| flaw("its header does not fit its data and the block before".to_owned()))?;
         let config = self.check_entries(block.entries()).map_err(flaw)?;
         let last_config = if config.is_some() { number } else { self.last_config };
-        let slot0 = block.metadata.as_ref().and_then(|metadata| parse_signatures_slot(metadata).ok());
-        if slot0.is_none_or(|slot0| !(1..=SIGNED_VALUE_BYTES_MAX).contains(&slot0.value.len())) {
-            return Err(flaw("its metadata are not those of an orderer".to_owned()));
-        }
-        if last_config_index(block) != Ok(last_config) {
-            return Err(flaw(format!("it does not name config block {last_config}")));
-        }
         let config = config.unwrap_or_else(|| Arc::clone(&self.config));
         *self = Self { next: number.saturating_add(1), previous_hash: header.hash(), last_config, config };
         Ok(())
@@ -121,11 +119,11 @@ impl ChainEnd {
         self.config.orderer_capabilities().incarnation().map_or(Some(NonZeroU32::MIN), |now| now.checked_add(1))
     }
 
-    /// The unsigned config block with this CONFIG envelope. No instance has ordered it, so it names instance 0.
+    /// The unsigned config block with this CONFIG envelope.
     #[must_use]
     pub fn recovery_block(&self, envelope: Bytes) -> Block {
         let data = vec![envelope];
-        let metadata = block_metadata(self.next, ordered_by(0), Vec::new());
+        let metadata = metadata_by_hand(self.next);
         Block { header: Some(self.header_of(&data)), data: Some(BlockData { data }), metadata: Some(metadata) }
     }
 
@@ -143,13 +141,21 @@ impl ChainEnd {
             return Err("it is empty".to_owned());
         }
         block::check_entries(entries).map_err(|why| why.to_string())?;
+        let (batch_size, mut bytes) = (self.config.batch_size(), 0);
         for entry in entries {
             let envelope = Envelope::decode(entry.clone()).map_err(|why| why.to_string())?;
             if envelope.is_config() && entries.len() == 1 {
                 return config_transaction::verify(&self.config, &envelope).map(Some).map_err(|why| why.to_string());
             }
-            if envelope.is_config() || envelope.channel_id() != self.config.channel_id().as_str() {
+            let is_taken = filters::is_ordinary(&envelope) && !filters::is_in_maintenance(&self.config);
+            if !is_taken || envelope.channel_id() != self.config.channel_id().as_str() {
                 return Err("it holds an envelope that does not belong there".to_owned());
+            }
+            // Signers could not take back a block that is too large to be stored or delivered.
+            bytes += envelope.size() as u64;
+            let is_too_many = entries.len() as u64 > u64::from(batch_size.max_message_count);
+            if entries.len() > 1 && (is_too_many || bytes > u64::from(batch_size.preferred_max_bytes)) {
+                return Err("it exceeds the batch size of the channel".to_owned());
             }
             envelope.check_canonical().map_err(|why| why.to_string())?;
             filters::check(&self.config, &envelope, None).map_err(|why| why.to_string())?;
@@ -168,6 +174,7 @@ impl Proposal {
         for block in blocks {
             let config = Arc::clone(&end.config);
             end.extend(&block)?;
+            let block = Block { metadata: Some(metadata_by_hand(end.last_config)), ..block };
             entries.push(Proposed { header: block.header.clone().unwrap_or_default(), block, config });
         }
         let incarnation = |config: &ChannelConfig| config.orderer_capabilities().incarnation();
@@ -198,6 +205,9 @@ impl Proposal {
     /// # Errors
     /// [`Refusal`].
     pub fn consent(&self, memory: &Memory) -> Result<(), Refusal> {
+        if memory.has_seen_move {
+            return Err(Refusal::Moved);
+        }
         let hashes: BTreeMap<u64, Hash> = self.entries.iter().map(|it| (it.header.number, it.header.hash())).collect();
         for (number, held) in &memory.held {
             match hashes.get(number) {
@@ -238,5 +248,8 @@ pub fn merge_tails(next: u64, blocks: impl IntoIterator<Item = Block>) -> Result
     Ok(merged.into_values().collect())
 }
 
-/// The signed metadata are a few numbers. Padded ones would make the block too large for other nodes to take.
-const SIGNED_VALUE_BYTES_MAX: usize = 1024;
+/// What is signed outside consensus names instance 0, which orders nothing. So these signatures never add up with
+/// tentative ones over the same header, whose signers may have gone on to sign another block.
+fn metadata_by_hand(last_config: u64) -> BlockMetadata {
+    block_metadata(last_config, ordered_by(0), Vec::new())
+}

@@ -8,7 +8,8 @@ use fabric_channel::authoring::edit::{BatchEdit, set_incarnation};
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::consenter_set::is_same;
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, Refusal, merge_tails};
-use fabric_proto::common::{Block, ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
+use fabric_proto::block::data_hash;
+use fabric_proto::common::{Block, BlockData, ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
 use fabric_proto::metadata::{block_metadata, ordered_by};
 use fabric_proto::{Envelope, canonical};
 use prost::Message as _;
@@ -22,14 +23,18 @@ fn certified() -> ChainEnd {
 }
 
 fn transaction(channel: &str, data: &'static str) -> Bytes {
-    let r#type = HeaderType::EndorserTransaction.into();
+    envelope_of(HeaderType::EndorserTransaction, channel, data.into())
+}
+
+fn envelope_of(header_type: HeaderType, channel: &str, data: Bytes) -> Bytes {
+    let r#type = header_type.into();
     let channel_header = ChannelHeader { r#type, channel_id: channel.to_owned(), ..ChannelHeader::default() };
     let signer = SignatureHeader { creator: "creator".into(), nonce: "nonce".into() };
     let header = Header {
         channel_header: channel_header.encode_to_vec().into(),
         signature_header: signer.encode_to_vec().into(),
     };
-    canonical::encode(&Payload { header: Some(header), data: data.into() }.encode_to_vec(), b"signature")
+    canonical::encode(&Payload { header: Some(header), data }.encode_to_vec(), b"signature")
 }
 
 fn ordinary(end: &ChainEnd, envelope: Bytes) -> Block {
@@ -78,12 +83,32 @@ fn a_proposal_that_no_group_could_have_ordered_is_refused() {
     assert!(why(&good[1..]).starts_with("block 5: its header does not fit"));
     assert!(why(&[Block { data: good[1].data.clone(), ..good[0].clone() }]).contains("its header does not fit"));
     assert!(why(&[ordinary(&end, transaction("other", "a"))]).contains("does not belong there"));
-    assert!(why(&[end.recovery_block(transaction("bftch", "a"))]).contains("does not name config block 0"));
-    let padded = Some(block_metadata(0, vec![0; 1 << 20].into(), Vec::new()));
-    assert!(why(&[Block { metadata: padded, ..good[0].clone() }]).contains("its metadata"));
+    let update = envelope_of(HeaderType::ConfigUpdate, "bftch", Bytes::new());
+    assert!(why(&[ordinary(&end, update)]).contains("does not belong there"));
     // A channel whose policies ask for signatures.
     let mut strict = ChainEnd { config: Arc::new(config("bft/genesis")), ..certified() };
     assert!(strict.extend(&good[0]).is_err() && strict.extend(&blocks(certified(), &[])[0]).is_err());
+}
+
+#[test]
+fn a_tail_block_is_no_larger_than_the_group_would_cut_it() {
+    let extend = |count: u32, bytes: u32| {
+        let entry = envelope_of(HeaderType::EndorserTransaction, "bftch", vec![0; bytes as usize].into());
+        let (mut block, data) = (ordinary(&certified(), Bytes::new()), vec![entry; count as usize]);
+        block.header.as_mut().unwrap().data_hash = data_hash(&data).to_vec().into();
+        certified().extend(&Block { data: Some(BlockData { data }), ..block }).map_err(|flaw| flaw.why)
+    };
+    let (size, exceeds) = (certified().config.batch_size(), Err("it exceeds the batch size of the channel".to_owned()));
+    assert_eq!((extend(size.max_message_count, 1), extend(1, size.preferred_max_bytes)), (Ok(()), Ok(())));
+    assert_eq!(extend(size.max_message_count + 1, 1), exceeds);
+    assert_eq!(extend(2, size.preferred_max_bytes / 2), exceeds);
+}
+
+#[test]
+fn what_is_signed_by_hand_names_no_instance_whatever_the_proposal_says() {
+    let proposal = proposal(certified(), &["a"]);
+    let metadata: Vec<_> = proposal.blocks().iter().map(|it| it.block.metadata.clone().unwrap()).collect();
+    assert_eq!(metadata, [0, 6].map(|last_config| block_metadata(last_config, ordered_by(0), Vec::new())));
 }
 
 #[test]
@@ -94,12 +119,13 @@ fn a_node_signs_only_what_continues_all_that_it_holds() {
     assert_eq!(consent(&[(5, other[0].header.as_ref().unwrap().hash())]), Err(Refusal::Other(5)));
     assert_eq!(consent(&[(6, [6; 32])]), Err(Refusal::Other(6)));
     assert_eq!(consent(&[(7, [7; 32])]), Err(Refusal::Later(7)));
+    assert_eq!(proposal.consent(&Memory { has_seen_move: true, ..Memory::default() }), Err(Refusal::Moved));
 }
 
 #[test]
 fn a_node_starts_over_only_after_a_certified_block_that_it_need_not_sign() {
     let signed = proposal(certified(), &[]);
-    let memory = Memory { held: Vec::new(), signed: signed.links().collect() };
+    let memory = Memory { signed: signed.links().collect(), ..Memory::default() };
     assert_eq!(signed.consent(&memory), Ok(()));
     let longer = proposal(certified(), &["a"]);
     assert_eq!(longer.consent(&memory), Err(Refusal::Signed(5)));

@@ -134,7 +134,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     };
     let dispatch = DispatchSlot::default();
     let make = |snapshot: Option<Bytes>| {
-        let empty = if group.has_marks() { Ordering::new(view.clone()) } else { Ordering::without_marks(view.clone()) };
+        let empty = empty_state(&group);
         let ordering = match snapshot {
             Some(snapshot) => empty.successor(snapshot)?,
             None => empty,
@@ -177,6 +177,12 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let following = Arc::clone(&sessions);
     tokio::spawn(async move { following.follow_configurations().await });
     Ok(GroupHandle { replica, sessions, counts, catch_up })
+}
+
+/// The state of a group that has decided nothing.
+pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
+    let view = group.view().clone();
+    if group.has_marks() { Ordering::new(view) } else { Ordering::without_marks(view) }
 }
 
 fn check_ledgers(application: &Application, view: &View) -> anyhow::Result<()> {

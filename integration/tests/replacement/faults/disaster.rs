@@ -136,6 +136,9 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
         ["gather", "authorise", "propose"].into_iter().for_each(|step| drop(recovery.take(orderers, step, 4, "")));
     }
     fork.is_refused(orderers, ("sign", 4, ""), "its group may be alive");
+    orderers.change_keys(4, 1);
+    fork.is_refused(orderers, ("sign", 4, ""), "this consenter runs at");
+    orderers.change_keys(4, 4);
     // They get its signature while the others are out of its reach.
     for id in [2, 3] {
         orderers.stop(id, Signal::SIGTERM).await;
@@ -159,6 +162,9 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     // A correct node that reaches nobody still remembers.
     (1..=4).for_each(|id| orderers.kill(id));
     fork.is_refused(orderers, ("sign", 3, ""), "knows another block");
+    // So does one that has lost its blocks, if the proposal is for a group that the channel has left.
+    fs::remove_dir_all(orderers.data(1).join("ledger")).unwrap();
+    Recovery::new(orderers, "low").is_refused(orderers, ("sign", 1, ""), "move to a later group");
 }
 
 #[tokio::test(flavor = "multi_thread")]

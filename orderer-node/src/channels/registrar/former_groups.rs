@@ -149,7 +149,7 @@ pub(super) fn ended_note(ledger: &Ledger, group: GroupId) -> anyhow::Result<Stri
     Ok(note(ledger, group)? + ENDED)
 }
 
-fn note(ledger: &Ledger, group: GroupId) -> anyhow::Result<String> {
+pub(super) fn note(ledger: &Ledger, group: GroupId) -> anyhow::Result<String> {
     let first = ledger.read(0)?.context("the ledger has no first block")?;
     Ok(format!("{} {}", hex::encode(first.header.hash()), hex::encode(group.0)))
 }

@@ -41,6 +41,12 @@ async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_high
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {pruned}"));
     assert!(said.contains("the certified chain ends with block 3"), "{said}");
+    for link in ["lock", "ledger/link"].map(|name| recovery.folder.join(CHANNEL).join(name)) {
+        drop(fs::remove_file(&link));
+        std::os::unix::fs::symlink(orderers.file("elsewhere"), &link).unwrap();
+        recovery.is_refused(&orderers, ("gather", 1, ""), "is a symbolic link");
+        fs::remove_file(link).unwrap();
+    }
     let forged = files("forged", &[after(&orderers, &chain[3], 2)]);
     recovery.is_refused(&orderers, ("gather", 1, &forged), "the signatures do not satisfy");
     let other = after(&orderers, &chain[2], 3);

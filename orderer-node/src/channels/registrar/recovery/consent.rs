@@ -9,9 +9,8 @@ use block_store::group::{OrderingGroup, contact_of};
 use block_store::ledger::Tip;
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
-use fabric_proto::block::Slot;
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
-use fabric_proto::metadata::{block_metadata, last_config_index, parse_signatures_slot, signatures_slot};
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use futures::future::join_all;
 use mod_smart::Voters;
 use prost::Message as _;
@@ -20,7 +19,7 @@ use replica_host::tls::ALPN_FRONTEND;
 use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
-use crate::channels::registrar::former_groups::ended_note;
+use crate::channels::registrar::former_groups::{ended_note, note};
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::verified_chain::good_signatures;
 use crate::execution::signer::BlockSigner;
@@ -104,7 +103,13 @@ impl StoppedNode {
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
         let mut held = self.tail(chain)?.held;
         held.insert(0, (certified.number, certified.header_hash));
-        let consent = proposal.consent(&Memory { held, signed: self.store.signed()? });
+        let groups = chain.groups(proposal)?;
+        let [.., old, _] = &groups[..] else { bail!("no proposal") };
+        let (left, is_fenced) = (self.store.left(chain.id())?, self.store.fenced()?.contains(&old.plain_id()));
+        // A fence writes the second note too.
+        let has_seen_move = left.contains(&note(&chain.ledger, old.id())?)
+            || !is_fenced && left.contains(&ended_note(&chain.ledger, old.id())?);
+        let consent = proposal.consent(&Memory { held, signed: self.store.signed()?, has_seen_move });
         consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
     }
 
@@ -118,6 +123,12 @@ impl StoppedNode {
             dialled.is_ok_and(|dialled| dialled.is_ok()).then(|| consenter.address())
         };
         let answers = join_all(config.consenters().iter().map(runs)).await;
+        // The lock covers only this data folder. A node that runs on another one would not be fenced.
+        if let Some(address) = me.and_then(|me| answers.get(me.index())?.as_ref()) {
+            bail!(
+                "this consenter runs at {address}: stop it, and give this command the configuration that it runs with"
+            );
+        }
         let there = group.view().replicas().zip(&answers).filter(|(at, answer)| answer.is_some() || me == Some(*at));
         let there: Voters = there.map(|(replica, _)| replica).collect();
         let running: Vec<String> = answers.into_iter().flatten().collect();
@@ -160,10 +171,9 @@ fn certify<'a>(
         group.view().n()
     );
     let certificate = signatures_slot(good.value, good.signatures);
-    // No signature covers the proposal's other slots.
-    let mut metadata = block_metadata(last_config_index(block)?, bytes::Bytes::new(), Vec::new());
-    metadata.metadata[Slot::Signatures as usize] = certificate.clone();
-    let stored = Block { metadata: Some(metadata), ..block.clone() };
+    let mut stored = block.clone();
+    let slot = stored.metadata.as_mut().and_then(|metadata| metadata.metadata.first_mut());
+    *slot.context("a block without metadata")? = certificate.clone();
     Ok((header.number, stored.encode_to_vec().into(), certificate))
 }
 

@@ -10,6 +10,7 @@ use futures::future::join_all;
 
 use super::StoppedNode;
 use super::chain::Chain;
+use super::exchange::check_plain;
 use super::origins::Origin;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
@@ -41,7 +42,10 @@ impl StoppedNode {
             let name = dir.display().to_string();
             match (dir.is_dir(), is_ledger) {
                 (false, _) => chain.say(format!("there is no {name}")),
-                (true, true) => self.read(chain, &name, Origin::Ledger(&Ledger::open(&dir)?)).await?,
+                (true, true) => {
+                    check_plain(&dir)?;
+                    self.read(chain, &name, Origin::Ledger(&Ledger::open(&dir)?)).await?;
+                }
                 (true, false) => self.read(chain, &name, Origin::files(&dir)?).await?,
             }
         }
@@ -124,7 +128,7 @@ impl StoppedNode {
         ensure!(
             to.height() <= 1,
             "it begins at block {first}, and the ledger here ends with block {}: name a source that has the blocks \
-             between, or move the shorter ledger away",
+             between, or move the shorter ledgers of this node and of the folder away",
             to.height() - 1
         );
         let mut kept = KeptBlocks::below(first);

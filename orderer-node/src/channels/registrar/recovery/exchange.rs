@@ -30,12 +30,15 @@ impl Exchange {
     }
 
     pub(super) fn open(folder: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
-        Ok(Self(DirDisk::open(folder.join(channel.as_str())).context("cannot use the operators' folder")?))
+        let dir = folder.join(channel.as_str());
+        check_plain(&dir)?;
+        Ok(Self(DirDisk::open(dir).context("cannot use the operators' folder")?))
     }
 
     /// The highest certified chain that an operator has found so far.
     pub(super) fn ledger(&self) -> anyhow::Result<Ledger> {
         let dir = self.0.root().join(LEDGER);
+        check_plain(&dir)?;
         Ledger::open(&dir).with_context(|| format!("if {} is damaged, delete it and gather again", dir.display()))
     }
 
@@ -107,6 +110,25 @@ impl Exchange {
         let path = self.0.root().join(name);
         path.exists().then(|| read_file(&path)).transpose()
     }
+}
+
+/// Refuses a folder of somebody else that is or holds a symbolic link or a special file. Opening a ledger writes to it,
+/// and a link would lead that to the files of this node.
+pub(super) fn check_plain(dir: &Path) -> anyhow::Result<()> {
+    let check = |path: &Path, kind: fs::FileType| {
+        ensure!(kind.is_dir() || kind.is_file(), "{} is a symbolic link or a special file: delete it", path.display());
+        Ok(())
+    };
+    let unreadable = || format!("cannot read {}", dir.display());
+    match fs::symlink_metadata(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        found => check(dir, found.with_context(unreadable)?.file_type())?,
+    }
+    for entry in fs::read_dir(dir).with_context(unreadable)? {
+        let entry = entry.with_context(unreadable)?;
+        check(&entry.path(), entry.file_type().with_context(unreadable)?)?;
+    }
+    Ok(())
 }
 
 /// Reads a file that somebody else has written.

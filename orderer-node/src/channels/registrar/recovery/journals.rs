@@ -12,7 +12,6 @@ use block_store::group::OrderingGroup;
 use blockcutter::{Ahead, CutBlock, Ordering, Output};
 use fabric_channel::recovery::Hash;
 use fabric_proto::common::{Block, BlockData};
-use fabric_proto::metadata::{block_metadata, ordered_by};
 use mod_smart::{Action, Event, Recovered, ReplicaId, Time};
 use prost::Message as _;
 use replica_host::checkpoint::CheckpointStore;
@@ -25,6 +24,7 @@ use super::chain::Chain;
 use super::exchange::FILE_BYTES_MAX;
 use crate::channels::registrar::hosting::{folders_in, limits_of};
 use crate::channels::registrar::stored_settings;
+use crate::execution::group::empty_state;
 
 /// What a node knows beyond its certified chain.
 #[derive(Debug, Default)]
@@ -76,9 +76,10 @@ impl StoppedNode {
         let disk = |dir: &Path| anyhow::Ok(Arc::new(DirDisk::open(dir)?) as Arc<dyn Disk>);
         let newest = CheckpointStore::open(disk(&dir.join(CHECKPOINTS))?, group.id())?.1.newest;
         let view = group.view().clone();
+        let empty = empty_state(group);
         let ordering = match &newest {
-            Some(found) => Ordering::restore(view.clone(), found.checkpoint.application.clone())?,
-            None => Ordering::new(view.clone()),
+            Some(found) => empty.successor(found.checkpoint.application.clone())?,
+            None => empty,
         };
         if let Some(tip) = ordering.tip(chain.id()).filter(|tip| tip.number >= chain.ledger.certified_height()) {
             tail.held.push((tip.number, tip.header_hash));
@@ -118,10 +119,9 @@ impl Execution<'_> {
             _ => return Ok(()),
         };
         let next = self.chain.ledger.certified_height();
-        for CutBlock { channel, header, data, last_config, ordered_by: instance, .. } in blocks {
+        for CutBlock { channel, header, data, .. } in blocks {
             if channel == *self.chain.id() && header.number >= next {
-                let metadata = Some(block_metadata(last_config, ordered_by(instance.0), Vec::new()));
-                self.tail.push(Block { header: Some(header), data: Some(BlockData { data }), metadata })?;
+                self.tail.push(Block { header: Some(header), data: Some(BlockData { data }), metadata: None })?;
             }
         }
         Ok(())
