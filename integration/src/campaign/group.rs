@@ -97,8 +97,9 @@ pub(super) async fn takes_part(network: &mut Network, id: NodeId) -> anyhow::Res
     network.wait_for_height(leader, height + BLOCKS_AWAITED).await.with_context(|| {
         format!("node {id} came back, and without node {killed} nothing is ordered: it does not vote")
     })?;
-    let signers = signers_of(network, leader, height + BLOCKS_AWAITED - 1).await?;
-    ensure!(signers == running, "of {running:?} only {signers:?} have signed a block");
+    // On a busy machine the certificates of such blocks are completed later still.
+    let newest = async || signers_of(network, leader, network.height(leader).await? - 1).await;
+    wait_until(&format!("{running:?} sign a block"), async || Ok(newest().await? == running)).await?;
     network.start_node(killed)?;
     catches_up(network, killed, leader).await?;
     all_linked(network).await

@@ -147,7 +147,10 @@ async fn check_deliver(network: &Network, config: &Block, first: u64) {
     assert_eq!(numbers(Position::Oldest, Position::Oldest).await, found(vec![0]));
     assert_eq!(numbers(Position::Oldest, Position::Number(first + 1)).await, found(vec![first, first + 1]));
     let number = config.header.as_ref().unwrap().number;
-    assert_eq!(deliver(network, 2, Seek::range(number, number)).await.0, std::slice::from_ref(config));
+    // The metadata may differ: each node collects a certificate of its own.
+    let content = |block: &Block| (block.header.clone(), block.data.clone());
+    let kept = deliver(network, 2, Seek::range(number, number)).await.0;
+    assert_eq!(kept.iter().map(content).collect::<Vec<_>>(), [content(config)]);
 }
 
 fn check_statement(path: &Path, first: u64) {
