@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use orderer_node::client::{DeliverClient, Seek};
 use prost::Message as _;
 use serde_json::Value;

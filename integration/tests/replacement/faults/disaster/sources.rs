@@ -41,6 +41,15 @@ async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_high
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {pruned}"));
     assert!(said.contains("the certified chain ends with block 3"), "{said}");
+    let mut later = chain[0].clone();
+    later.header.as_mut().unwrap().number = 1;
+    later.metadata = Some(block_metadata(1, ordered_by(1), Vec::new()));
+    fs::write(orderers.file("later.block"), later.encode_to_vec()).unwrap();
+    recovery.is_refused(
+        &orderers,
+        ("gather", 4, &joining(orderers.file("later.block"))),
+        "only the genesis block can vouch",
+    );
     for link in ["lock", "ledger/link"].map(|name| recovery.folder.join(CHANNEL).join(name)) {
         drop(fs::remove_file(&link));
         std::os::unix::fs::symlink(orderers.file("elsewhere"), &link).unwrap();

@@ -90,6 +90,7 @@ impl StoppedNode {
     }
 
     async fn read(&self, chain: &Chain, name: &str, mut origin: Origin<'_>) -> anyhow::Result<()> {
+        check_history_is_anchored(chain, &origin).await.with_context(|| name.to_owned())?;
         let height = self.copy(chain, &mut origin, &chain.ledger).await.with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
         Ok(chain.ledger.sync()?)
@@ -147,6 +148,19 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     let stored = stored.with_context(|| format!("no source has the certified chain up to the join block {number}"))?;
     let is_same = stored.header.hash() == chain.join.header_hash;
     ensure!(is_same, "{} holds another chain than the join block's: move it away", chain.dir.display());
+    Ok(())
+}
+
+/// No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block. They
+/// decide the group's id.
+async fn check_history_is_anchored(chain: &Chain, origin: &Origin<'_>) -> anyhow::Result<()> {
+    let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
+    ensure!(
+        !has_no_history || origin.first().await? <= chain.ledger.certified_height(),
+        "it is pruned, so only the genesis block can vouch for it: move joined/{}.block out of the data folder, and give \
+         the genesis block with --join",
+        chain.id()
+    );
     Ok(())
 }
 

@@ -44,9 +44,12 @@ impl Exchange {
 
     /// The blocks without certificate that consenters have left here.
     pub(super) fn tails(&self) -> anyhow::Result<Vec<Block>> {
-        let mut blocks = Vec::new();
+        let (mut blocks, mut bytes) = (Vec::new(), 0);
         for name in self.names(TAIL)? {
-            blocks.extend(self.read_list::<Block>(&name)?.unwrap_or_default());
+            let tail = self.read_list::<Block>(&name)?.unwrap_or_default();
+            bytes += tail.iter().map(|block| block.encoded_len() as u64).sum::<u64>();
+            ensure!(bytes <= TAILS_BYTES_MAX, "the files {TAIL}* hold more than {TAILS_BYTES_MAX} bytes together");
+            blocks.extend(tail);
         }
         Ok(blocks)
     }
@@ -148,6 +151,7 @@ fn signatures_prefix(proposal: &Proposal) -> String {
 
 /// Bounds a tail too.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
+const TAILS_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX;
 
 const LEDGER: &str = "ledger";
 const TAIL: &str = "tail-";
