@@ -105,6 +105,7 @@ async fn cpu_per_envelope(network: &Network, args: &PruningArgs) -> anyhow::Resu
 
 /// The time from the start of the process until it takes envelopes.
 async fn restart(network: &mut Network) -> anyhow::Result<Duration> {
+    tokio::time::sleep(STARTS_APART).await;
     network.take(MEASURED)?.stop(Signal::SIGTERM, PATIENCE)?;
     let since = Instant::now();
     network.start_node(MEASURED)?;
@@ -120,4 +121,6 @@ const MEASURED: NodeId = 4;
 
 const DATA_BYTES: usize = 200;
 const STARTS: usize = 5;
+/// The other nodes store the id of each new frontend, and after several in a row only once a second.
+const STARTS_APART: Duration = Duration::from_millis(2500);
 const WARM_UP_SECONDS: usize = 2;
