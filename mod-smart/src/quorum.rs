@@ -284,6 +284,26 @@ impl View {
         self.heads(voters) > self.faults
     }
 
+    /// Whether something that these replicas all say must be true: `f + 1` say it, or one where replicas only crash.
+    #[must_use]
+    pub fn is_believable(&self, voters: Voters) -> bool {
+        match self.model {
+            FaultModel::Byzantine => self.is_any_correct(voters),
+            FaultModel::Crash => self.heads(voters) > 0,
+        }
+    }
+
+    /// The highest value that a [believable](Self::is_believable) set of replicas claims to have reached.
+    pub fn highest_believable<T: Ord>(&self, claims: impl IntoIterator<Item = (ReplicaId, T)>) -> Option<T> {
+        let mut claims: Vec<_> = claims.into_iter().collect();
+        claims.sort_by(|(_, one), (_, other)| other.cmp(one));
+        let mut voters = Voters::NONE;
+        claims.into_iter().find_map(|(replica, value)| {
+            voters.insert(replica);
+            self.is_believable(voters).then_some(value)
+        })
+    }
+
     /// Whether these are at least `n - f` replicas, the most that one may wait for. With `f = 0` a quorum is enough.
     #[must_use]
     pub fn is_all_correct(&self, voters: Voters) -> bool {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use mod_smart::checkpoint::Snapshot;
-use mod_smart::{Answer, Decision, Digest, Event, Request, RequestId, Sealed, Tentative};
+use mod_smart::{Answer, Decision, Digest, Event, InstanceId, Request, RequestId, Sealed, Tentative};
 use tokio::time::Instant;
 
 use crate::fault::HostFault;
@@ -28,6 +28,10 @@ pub trait Application: Send + 'static {
     /// Says whether the batch that is executed next, decided or tentative, is *timely*: this replica has just voted on
     /// it, so its clock tells when the group ordered it. Not called during replay. The state must not depend on it.
     fn set_timely(&mut self, _is_timely: bool) {}
+
+    /// This replica is about to send an ACCEPT, so the others may decide that instance before it does. A read that is
+    /// not ordered must wait for its delivery. Votes from before a restart are not all reported.
+    fn on_accepting(&mut self, _instance: InstanceId) {}
 
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;

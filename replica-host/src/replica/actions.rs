@@ -6,8 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use mod_smart::certificate::VoteKind;
 use mod_smart::request::NO_REQUEST;
-use mod_smart::{Action, Answer, Client, Event, Message, Recipients, Record, ReplicaId, RequestId, SessionId};
+use mod_smart::{
+    Action, Answer, Client, Event, InstanceId, Message, Recipients, Record, ReplicaId, RequestId, SessionId, Statement,
+};
 
 use super::disk_thread::Batch;
 
@@ -106,6 +109,15 @@ impl LastDecision {
     /// The record that is kept, if any.
     pub fn take(&mut self) -> Vec<Action> {
         self.0.take().into_iter().collect()
+    }
+}
+
+/// The instance in which this action casts an ACCEPT, if it does.
+#[must_use]
+pub fn accepted_in(action: &Action) -> Option<InstanceId> {
+    match action {
+        Action::Sign(_, Statement::Vote(vote)) if vote.kind == VoteKind::Accept => Some(vote.instance),
+        _ => None,
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::timeliness::Timeliness;
-use super::actions::{Links, Peers};
+use super::actions::{Links, Peers, accepted_in};
 use super::checkpointing::{Checkpointing, PendingCheckpoint};
 use super::disk_thread::queue::BatchReceiver;
 use super::misbehaviour::MisbehaviourCounts;
@@ -97,6 +97,9 @@ impl<A: Application> Performer<A> {
         self.observer.observe(&action);
         if let Some(is_timely) = self.timeliness.judge(&action, Instant::now().into_std()) {
             application.set_timely(is_timely);
+        }
+        if let Some(instance) = accepted_in(&action) {
+            application.on_accepting(instance);
         }
         match action {
             Action::Persist(_) => unreachable!("records go to the disk thread before this"),
