@@ -15,10 +15,12 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 11] = [
+const PRODUCT: [&str; 13] = [
     "input-files",
     "mod-smart",
     "replica-host",
+    "service-protocol",
+    "replicated-service",
     "fabric-proto",
     "fabric-channel",
     "frontend-client",
@@ -123,7 +125,8 @@ fn nothing_knows_the_machine_it_was_made_on() {
 /// The dependency list is the other half of the promise that `clippy.toml` makes.
 #[test]
 fn the_pure_crates_depend_on_nothing_that_can_act() {
-    for member in ["blockcutter", "fabric-channel", "fabric-proto", "frontend-client", "mod-smart"] {
+    for member in ["blockcutter", "fabric-channel", "fabric-proto", "frontend-client", "mod-smart", "service-protocol"]
+    {
         let folder = workspace().join(member);
         assert!(folder.join("clippy.toml").exists(), "{member} has no clippy.toml");
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();

@@ -1,0 +1,159 @@
+//! The client of a replicated service.
+
+mod driver;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use replica_host::keys::frontend::FrontendKey;
+use replica_host::session_number::session_of_now;
+use service_protocol::client::Credentials;
+use service_protocol::command::Operation;
+use service_protocol::identity::{Caller, Introduction, Peer};
+use service_protocol::membership::Membership;
+use service_protocol::outcome::Failure;
+use service_protocol::succession::can_begin;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::driver::{Driver, Work};
+use crate::error::Error;
+use crate::key::SecretKey;
+use crate::link::status_at;
+
+/// What a client needs to connect.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ClientConfig {
+    membership: Membership,
+    key: SecretKey,
+    timeout: Duration,
+}
+
+impl ClientConfig {
+    /// For a client with this key. The membership may be an earlier one, as long as `f + 1` of its members still run.
+    pub const fn new(membership: Membership, key: SecretKey) -> Self {
+        Self { membership, key, timeout: Duration::from_secs(60) }
+    }
+
+    /// How long connecting and each operation may take: a minute unless set.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+}
+
+/// A connection to all members of a service. It reconnects, resends and follows changes of the membership by itself.
+///
+/// Clones share the connection, and any number of operations may be under way. Those that wait go out together under
+/// one signature, so one busy client costs the members far less than many that each wait for a result. Once 64 MiB are
+/// under way, further operations wait for room.
+#[derive(Clone, Debug)]
+pub struct Client {
+    driver: Arc<Driver>,
+    timeout: Duration,
+    _running: Arc<AbortOnDropHandle<()>>,
+}
+
+impl Client {
+    /// Connects, and waits until a quorum of the members serves. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// Too few members serve in time, or the membership does not admit the key.
+    pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
+        let ClientConfig { membership, key, timeout } = config;
+        let sealing = FrontendKey::generate().map_err(Error::config)?;
+        let peer = Peer { caller: Caller(sealing.id().0), client: key.public() };
+        let (introduction, session) = (Introduction::sign(peer, &*key.0), session_of_now());
+        let credentials = Credentials { caller: peer.caller, key: Box::new(sealing), introduction, session };
+        let driver = Arc::new(Driver::new(membership, key, credentials));
+        let running = Arc::new(AbortOnDropHandle::new(tokio::spawn(Arc::clone(&driver).run())));
+        let client = Self { driver, timeout, _running: running };
+        client.wait_until_served(0).await.map_err(Error::Unreachable)?;
+        if client.membership().admits(peer.client) { Ok(client) } else { Err(Failure::NotAdmitted.into()) }
+    }
+
+    /// Has the service execute an operation, once, and returns the result that `f + 1` members give alike.
+    ///
+    /// A client's operations are executed in the order in which their futures are first polled.
+    ///
+    /// # Errors
+    /// See [`Error::Timeout`] and [`Failure`]. Dropping the future does not withdraw the operation.
+    pub async fn invoke(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
+        self.perform(Work::Invoke(Operation::Execute(operation.into()))).await
+    }
+
+    /// Reads from the service. The result reflects every operation that any client had a result of before.
+    ///
+    /// This takes one round trip if a quorum answers alike. Otherwise the query is ordered.
+    ///
+    /// # Errors
+    /// As for [`Self::invoke`].
+    pub async fn query(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
+        self.perform(Work::Query(operation.into())).await
+    }
+
+    /// Asks the [`Direct`](crate::Direct) handler of one member. The question is sent once and not ordered, and
+    /// **the answer may be a lie**.
+    ///
+    /// # Errors
+    /// There is no link to that member, it has no handler, or it does not answer in time.
+    pub async fn ask(&self, member: u32, question: impl Into<Bytes>) -> Result<Bytes, Error> {
+        self.perform(Work::Ask(member, question.into())).await
+    }
+
+    /// The newest membership that this client knows.
+    #[must_use]
+    pub fn membership(&self) -> Membership {
+        self.driver.served().borrow().0.clone()
+    }
+
+    /// Which of its key's connections this is, as [`At::caller`](crate::At::caller) names it.
+    #[must_use]
+    pub fn caller(&self) -> Caller {
+        self.driver.caller
+    }
+
+    /// Replaces the membership by one made with [`Membership::next`], and waits until the new members serve.
+    ///
+    /// Start the nodes of new members first. Keep those of removed members running until this has returned.
+    ///
+    /// # Errors
+    /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, or too few of
+    /// its members run. After an [`Error::Timeout`] the change may be under way: a large state takes long to fetch.
+    pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
+        let asked = next.members().iter().map(|member| status_at(member, &self.driver.key, next.number()));
+        let answers: Vec<_> = next.view().replicas().zip(next.members()).zip(join_all(asked).await).collect();
+        let running = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|((replica, _), _)| *replica).collect();
+        if !can_begin(&next, running) {
+            let absent = answers.iter().filter_map(|((_, member), answer)| {
+                Some(format!("member {} at {}: {:#}", member.id, member.address, answer.as_ref().err()?))
+            });
+            let absent = absent.collect::<Vec<_>>().join("; ");
+            return Err(Error::Unreachable(format!(
+                "too few of the new members run, so nothing was changed: {absent}"
+            )));
+        }
+        let number = next.number();
+        self.perform(Work::Invoke(Operation::Change(next))).await?;
+        let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
+        self.wait_until_served(number).await.map_err(late)
+    }
+
+    async fn perform(&self, work: Work) -> Result<Bytes, Error> {
+        timeout(self.timeout, self.driver.perform(work)).await.unwrap_or_else(|_| {
+            Err(Error::Timeout(format!("no result within {:?}; {}", self.timeout, self.driver.describe_members())))
+        })
+    }
+
+    async fn wait_until_served(&self, number_min: u64) -> Result<(), String> {
+        let mut served = self.driver.served();
+        let waiting = served.wait_for(|(it, serving)| it.number() >= number_min && it.view().is_quorum(*serving));
+        if timeout(self.timeout, waiting).await.is_ok() {
+            return Ok(());
+        }
+        Err(format!("no quorum serves within {:?}; {}", self.timeout, self.driver.describe_members()))
+    }
+}

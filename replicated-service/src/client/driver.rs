@@ -1,0 +1,302 @@
+//! Runs the client's protocol over links to all members.
+//!
+//! Callers and links hand their inputs to the protocol under a lock, so no queue lies between them. One task polls it
+//! and performs its outputs; what has gathered until that task runs goes into one call.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{ReplicaId, Time, Voters};
+use replica_host::net::outbox::{Outbox, drain};
+use service_protocol::client::{Client, Credentials, Output, Ticket};
+use service_protocol::command::Operation;
+use service_protocol::identity::Caller;
+use service_protocol::limits::OPERATION_BYTES_MAX;
+use service_protocol::membership::{Member, Membership};
+use service_protocol::message::{ToClient, ToMember};
+use service_protocol::outcome::Failure;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::key::SecretKey;
+use crate::link::{Link, frame};
+
+/// What a caller wants.
+pub(super) enum Work {
+    Invoke(Operation),
+    Query(Bytes),
+    /// A question for the member with this id.
+    Ask(u32, Bytes),
+}
+
+#[derive(Debug)]
+pub(super) struct Driver {
+    pub(super) key: SecretKey,
+    pub(super) caller: Caller,
+    origin: Instant,
+    inner: Mutex<Inner>,
+    has_input: Notify,
+    /// The bytes of operations that may be under way.
+    room: Arc<Semaphore>,
+    served: watch::Sender<(Membership, Voters)>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    protocol: Client,
+    last_ticket: Ticket,
+    waiters: BTreeMap<Ticket, Waiter>,
+    /// The link to each member, or why there is none.
+    links: BTreeMap<ReplicaId, Result<Arc<Outbox>, String>>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    result: oneshot::Sender<Result<Bytes, Error>>,
+    /// The member that was asked directly.
+    asked: Option<ReplicaId>,
+    _room: OwnedSemaphorePermit,
+}
+
+/// Forgets a question that its caller has given up: the member may never answer.
+struct Asking<'a>(&'a Driver, Ticket);
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        self.0.lock().waiters.remove(&self.1);
+    }
+}
+
+impl Driver {
+    pub(super) fn new(membership: Membership, key: SecretKey, credentials: Credentials) -> Self {
+        let (caller, protocol) = (credentials.caller, Client::new(membership.clone(), credentials));
+        Self {
+            key,
+            caller,
+            origin: Instant::now(),
+            inner: Mutex::new(Inner { protocol, last_ticket: 0, waiters: BTreeMap::new(), links: BTreeMap::new() }),
+            has_input: Notify::new(),
+            room: Arc::new(Semaphore::new(UNDER_WAY_BYTES_MAX)),
+            served: watch::Sender::new((membership, Voters::NONE)),
+        }
+    }
+
+    /// The membership, and those of its members that serve.
+    pub(super) fn served(&self) -> watch::Receiver<(Membership, Voters)> {
+        self.served.subscribe()
+    }
+
+    pub(super) async fn perform(&self, work: Work) -> Result<Bytes, Error> {
+        let bytes = match &work {
+            Work::Invoke(Operation::Change(_)) => 0,
+            Work::Invoke(Operation::Execute(bytes) | Operation::Query(bytes))
+            | Work::Query(bytes)
+            | Work::Ask(_, bytes) => bytes.len(),
+        };
+        if bytes > OPERATION_BYTES_MAX {
+            return Err(Failure::OperationTooLarge.into());
+        }
+        // Without tokio's budget, which could let a later operation pass this one.
+        let room = Arc::clone(&self.room).acquire_many_owned((bytes + OVERHEAD_BYTES) as u32);
+        let room = tokio::task::unconstrained(room).await.map_err(Error::node)?;
+        let (result, receiver) = oneshot::channel();
+        let _asking = self.begin(work, Waiter { result, asked: None, _room: room })?;
+        receiver.await.map_err(|_| Error::Unreachable("the link to the member was lost".to_owned()))?
+    }
+
+    fn begin(&self, work: Work, mut waiter: Waiter) -> Result<Option<Asking<'_>>, Error> {
+        let mut inner = self.lock();
+        inner.last_ticket += 1;
+        let (ticket, is_question) = (inner.last_ticket, matches!(work, Work::Ask(..)));
+        match work {
+            Work::Invoke(operation) => inner.protocol.invoke(ticket, operation),
+            Work::Query(operation) => inner.protocol.query(self.now(), ticket, operation),
+            Work::Ask(id, question) => waiter.asked = Some(inner.ask(id, &ToMember::Ask { id: ticket, question })?),
+        }
+        inner.waiters.insert(ticket, waiter);
+        drop(inner);
+        if is_question {
+            return Ok(Some(Asking(self, ticket)));
+        }
+        self.has_input.notify_one();
+        Ok(None)
+    }
+
+    /// Says which members do not serve, and why.
+    pub(super) fn describe_members(&self) -> String {
+        let inner = self.lock();
+        let membership = inner.protocol.membership();
+        let members = membership.view().replicas().zip(membership.members());
+        let absent =
+            members.filter(|(replica, _)| !inner.protocol.serving().contains(*replica)).map(|(replica, it)| {
+                let why = match inner.links.get(&replica) {
+                    Some(Ok(_)) => "it runs, but has not begun to order under this membership",
+                    Some(Err(why)) => why,
+                    None => "it does not answer",
+                };
+                format!("member {} at {}: {why}", it.id, it.address)
+            });
+        let absent = absent.collect::<Vec<_>>().join("; ");
+        if absent.is_empty() { "all members are connected".to_owned() } else { absent }
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut _links = self.dial_all(&self.served().borrow().0);
+        let sleep = tokio::time::sleep(Duration::ZERO);
+        tokio::pin!(sleep);
+        loop {
+            let (moved, deadline) = self.poll();
+            if let Some(membership) = moved {
+                _links = self.dial_all(&membership);
+            }
+            // A timer that is too early costs one more poll, and resetting it for each call would cost more.
+            if sleep.is_elapsed() || deadline < sleep.deadline() {
+                sleep.as_mut().reset(deadline);
+            }
+            tokio::select! {
+                // Lets the callers that were just woken add their next operations.
+                () = self.has_input.notified() => tokio::task::yield_now().await,
+                () = &mut sleep => {}
+            }
+        }
+    }
+
+    /// Performs the outputs. Returns a new membership, if there is one, and when the next poll is due.
+    fn poll(&self) -> (Option<Membership>, Instant) {
+        let (mut inner, mut moved) = (self.lock(), None);
+        for output in inner.protocol.poll(self.now()) {
+            match output {
+                Output::Send(members, message) => {
+                    let frame = frame(&message.encode());
+                    members.iter().for_each(|member| _ = inner.send(member, frame.clone()));
+                }
+                Output::Done(ticket, result) => inner.finish(ticket, result.map_err(Error::from)),
+                Output::Moved(membership) => {
+                    inner.links.clear();
+                    inner.waiters.retain(|_, waiter| waiter.asked.is_none());
+                    moved = Some(membership);
+                }
+            }
+        }
+        let now = (inner.protocol.membership().clone(), inner.protocol.serving());
+        self.served.send_if_modified(|before| {
+            let has_changed = (before.0.number(), before.1) != (now.0.number(), now.1);
+            *before = now;
+            has_changed
+        });
+        (moved, self.origin + Duration::from_nanos(inner.protocol.deadline().0))
+    }
+
+    fn dial_all(self: &Arc<Self>, membership: &Membership) -> JoinSet<()> {
+        let members = membership.view().replicas().zip(membership.members().to_vec());
+        members.map(|(replica, member)| Arc::clone(self).keep_link(membership.number(), replica, member)).collect()
+    }
+
+    async fn keep_link(self: Arc<Self>, membership: u64, replica: ReplicaId, member: Member) {
+        let mut pause = REDIAL_MIN;
+        loop {
+            let began = Instant::now();
+            let Err(why) = self.run_link(membership, replica, &member).await;
+            self.input(membership, |inner| {
+                inner.protocol.on_disconnected(replica);
+                inner.links.insert(replica, Err(format!("{why:#}")));
+                inner.waiters.retain(|_, waiter| waiter.asked != Some(replica));
+            });
+            pause = if began.elapsed() > REDIAL_MAX { REDIAL_MIN } else { (pause * 2).min(REDIAL_MAX) };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn run_link(
+        &self,
+        membership: u64,
+        replica: ReplicaId,
+        member: &Member,
+    ) -> anyhow::Result<std::convert::Infallible> {
+        let Link { mut incoming, writer } = Link::dial(member, &self.key, self.caller).await?;
+        let outbox = Arc::new(Outbox::new(UNDER_WAY_BYTES_MAX, usize::MAX));
+        self.input(membership, |inner| {
+            inner.links.insert(replica, Ok(Arc::clone(&outbox)));
+            inner.protocol.on_connected(replica);
+        });
+        let reading = async {
+            loop {
+                let message = incoming.next().await?;
+                self.input(membership, |inner| inner.on_message(self.now(), replica, message));
+            }
+        };
+        tokio::select! {
+            failed = reading => failed,
+            written = drain(&outbox, writer) => Err(written.err().unwrap_or(std::io::ErrorKind::BrokenPipe.into()).into()),
+        }
+    }
+
+    /// The links of an earlier membership end a moment after it, and number their members otherwise.
+    fn input(&self, membership: u64, give: impl FnOnce(&mut Inner)) {
+        let mut inner = self.lock();
+        if inner.protocol.membership().number() == membership {
+            give(&mut inner);
+        }
+        drop(inner);
+        self.has_input.notify_one();
+    }
+
+    fn now(&self) -> Time {
+        Time(0).after(self.origin.elapsed())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// Returns whether the frame was queued. The protocol resends what is lost.
+    fn send(&self, member: ReplicaId, frame: Bytes) -> bool {
+        matches!(self.links.get(&member), Some(Ok(outbox)) if outbox.push(frame).is_ok())
+    }
+
+    fn ask(&self, id: u32, question: &ToMember) -> Result<ReplicaId, Error> {
+        let membership = self.protocol.membership();
+        let mut members = membership.view().replicas().zip(membership.members());
+        match members.find(|(_, member)| member.id == id) {
+            None => Err(Error::Unreachable(format!("the service has no member {id}"))),
+            Some((replica, _))
+                if self.protocol.serving().contains(replica) && self.send(replica, frame(&question.encode())) =>
+            {
+                Ok(replica)
+            }
+            Some(_) => Err(Error::Unreachable(format!("member {id} does not serve"))),
+        }
+    }
+
+    fn on_message(&mut self, now: Time, member: ReplicaId, message: ToClient) {
+        match message {
+            ToClient::Answer { id, result } if self.waiters.get(&id).is_some_and(|it| it.asked == Some(member)) => {
+                self.finish(
+                    id,
+                    result.ok_or_else(|| Error::Unreachable("the member declines the question".to_owned())),
+                );
+            }
+            message => self.protocol.on_message(now, member, message),
+        }
+    }
+
+    fn finish(&mut self, ticket: Ticket, result: Result<Bytes, Error>) {
+        if let Some(waiter) = self.waiters.remove(&ticket) {
+            drop(waiter.result.send(result));
+        }
+    }
+}
+
+const UNDER_WAY_BYTES_MAX: usize = 64 << 20;
+
+/// What an operation takes in memory besides its bytes.
+const OVERHEAD_BYTES: usize = 512;
+
+const REDIAL_MIN: Duration = Duration::from_millis(20);
+const REDIAL_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,26 @@
+//! A membership as a TOML file.
+
+use std::path::Path;
+
+use service_protocol::membership::Membership;
+
+use crate::error::Error;
+
+/// Reads a membership from a TOML file, in any common encoding.
+///
+/// # Errors
+/// The file cannot be read, has an unknown key, or describes a membership that cannot work.
+pub fn read_membership(path: impl AsRef<Path>) -> Result<Membership, Error> {
+    let path = path.as_ref();
+    let text = input_files::read_text(path).map_err(Error::config)?;
+    input_files::toml::read(&text).map_err(|cause| Error::config(format_args!("{}: {cause}", path.display())))
+}
+
+/// Writes a membership for [`read_membership`]. It holds no secret.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Result<(), Error> {
+    let (path, text) = (path.as_ref(), toml::to_string(membership).map_err(Error::config)?);
+    std::fs::write(path, text).map_err(|cause| Error::config(format_args!("cannot write {}: {cause}", path.display())))
+}

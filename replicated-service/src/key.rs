@@ -1,0 +1,163 @@
+//! The long-term private key of a member, an administrator or a client.
+
+use std::fmt;
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use aws_lc_rs::encoding::AsBigEndian as _;
+use aws_lc_rs::hmac;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use mod_smart::{FrontendId, Signature, Signer};
+use replica_host::keys::frontend::verify_frontend;
+use replica_host::keys::{MemberKey, PinnedKey};
+use replica_host::net::directory::Contact;
+use replica_host::tls::Spki;
+use replica_host::tls::identity::TlsIdentity;
+use service_protocol::identity::PublicKey;
+use service_protocol::membership::Member;
+
+use crate::error::Error;
+
+/// A private Ed25519 key. Its file is what `openssl genpkey -algorithm ed25519` writes. Clones share the key.
+///
+/// ```
+/// # let folder = tempfile::tempdir()?;
+/// # let path = folder.path().join("member.key");
+/// use replicated_service::SecretKey;
+/// let key = SecretKey::generate()?;
+/// key.save(&path)?;
+/// assert_eq!(SecretKey::load(&path)?.public(), key.public());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
+pub struct SecretKey(pub(crate) Arc<KeyPair>);
+
+/// Apart from [`SecretKey`], so that the host's traits are no part of the public interface.
+pub(crate) struct KeyPair {
+    seed: [u8; 32],
+    pair: Ed25519KeyPair,
+    public: PublicKey,
+    /// A certificate for the key, whose other content nobody reads.
+    pub(crate) identity: TlsIdentity,
+}
+
+impl SecretKey {
+    /// A new key.
+    ///
+    /// # Errors
+    /// The system gives no randomness.
+    pub fn generate() -> Result<Self, Error> {
+        Self::from_seed(random()?).map_err(Error::config)
+    }
+
+    /// Reads a key in PEM or DER.
+    ///
+    /// # Errors
+    /// The file cannot be read, or holds no Ed25519 key.
+    pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
+        let path = path.as_ref();
+        let der = input_files::read_private_key(path).map_err(Error::config)?;
+        let parse = || {
+            let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_der())?;
+            Self::from_seed(pair.seed()?.as_be_bytes()?.as_ref().try_into()?)
+        };
+        parse().map_err(|_| {
+            Error::config(format_args!(
+                "{}: no Ed25519 key; `openssl genpkey -algorithm ed25519` makes one",
+                path.display()
+            ))
+        })
+    }
+
+    /// Writes the key to a new file that only its owner can read.
+    ///
+    /// # Errors
+    /// The file exists, or cannot be written.
+    pub fn save(&self, path: impl AsRef<Path>) -> Result<(), Error> {
+        let path = path.as_ref();
+        let write = || {
+            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+            file.write_all(pem_of(&self.0.seed).as_bytes())?;
+            file.sync_all()
+        };
+        write().map_err(|cause| Error::config(format_args!("cannot write the key {}: {cause}", path.display())))
+    }
+
+    /// The name by which memberships know it.
+    #[must_use]
+    pub fn public(&self) -> PublicKey {
+        self.0.public
+    }
+
+    fn from_seed(seed: [u8; 32]) -> anyhow::Result<Self> {
+        let (pair, pem) = (Ed25519KeyPair::from_seed_unchecked(&seed)?, pem_of(&seed));
+        let public = PublicKey(pair.public_key().as_ref().try_into()?);
+        let certificate = rcgen::CertificateParams::default().self_signed(&rcgen::KeyPair::from_pem(&pem)?)?;
+        let identity = TlsIdentity::from_pem(certificate.pem().as_bytes(), pem.as_bytes())?;
+        Ok(Self(Arc::new(KeyPair { seed, pair, public, identity })))
+    }
+}
+
+impl fmt::Debug for SecretKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SecretKey(of {})", self.public())
+    }
+}
+
+impl Signer for KeyPair {
+    fn sign(&self, message: &[u8]) -> Signature {
+        let mut signature = Signature([0; 64]);
+        signature.0.copy_from_slice(self.pair.sign(message).as_ref());
+        signature
+    }
+}
+
+impl MemberKey for KeyPair {
+    fn sign(&self, message: &[u8]) -> Vec<u8> {
+        Signer::sign(self, message).0.to_vec()
+    }
+
+    fn derive_secret(&self, label: &[u8]) -> [u8; 32] {
+        let mut secret = [0; 32];
+        secret.copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.seed), label).as_ref());
+        secret
+    }
+}
+
+/// What verifies that a member's vote key is its own.
+pub(crate) fn pin(member: &Member) -> PinnedKey {
+    let key = FrontendId(member.key.0);
+    PinnedKey::new(move |message, signature| {
+        signature.try_into().is_ok_and(|signature| verify_frontend(key, message, &Signature(signature)))
+    })
+}
+
+/// How a member is dialled and recognised.
+pub(crate) fn contact(member: &Member) -> Contact {
+    let key = Spki::from_der([&SPKI_PREFIX[..], &member.key.0].concat().into());
+    Contact { address: member.address.clone(), server_key: key.clone(), client_key: key }
+}
+
+/// The key of a TLS certificate, if it is an Ed25519 key.
+pub(crate) fn key_in(spki: &Spki) -> Option<PublicKey> {
+    spki.der().strip_prefix(&SPKI_PREFIX)?.try_into().ok().map(PublicKey)
+}
+
+pub(crate) fn random() -> Result<[u8; 32], Error> {
+    let mut bytes = [0; 32];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| Error::config("the system gives no randomness"))?;
+    Ok(bytes)
+}
+
+fn pem_of(seed: &[u8; 32]) -> String {
+    let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new("PRIVATE KEY", [&PKCS8_PREFIX[..], seed].concat()), config)
+}
+
+/// The DER that stands before an Ed25519 key (RFC 8410).
+const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
+const PKCS8_PREFIX: [u8; 16] =
+    [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];

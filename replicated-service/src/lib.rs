@@ -1,0 +1,29 @@
+//! Replicates any deterministic service against Byzantine faults.
+//!
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod client;
+mod error;
+mod files;
+mod key;
+mod link;
+mod local;
+mod node;
+
+pub use bytes::Bytes;
+pub use futures::future::BoxFuture;
+pub use mod_smart::settings::{FaultModel, GroupSettings, WrittenSettings};
+pub use mod_smart::{ReplicaId, View, Voters};
+pub use service_protocol::identity::{BadKey, Caller, PublicKey};
+pub use service_protocol::limits::OPERATION_BYTES_MAX;
+pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};
+pub use service_protocol::outcome::Failure;
+pub use service_protocol::service::{At, BadState, Service, State};
+
+pub use self::client::{Client, ClientConfig};
+pub use self::error::Error;
+pub use self::files::{read_membership, write_membership};
+pub use self::key::SecretKey;
+pub use self::local::LocalGroup;
+pub use self::node::{Direct, Node, NodeConfig};

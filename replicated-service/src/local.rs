@@ -1,0 +1,122 @@
+//! A service on one machine, for tutorials and tests.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use service_protocol::membership::{Membership, MembershipBuilder};
+
+use crate::client::ClientConfig;
+use crate::error::Error;
+use crate::files::{read_membership, write_membership};
+use crate::key::SecretKey;
+use crate::node::NodeConfig;
+
+/// A folder with the keys, the membership and the data of members on the loopback interface.
+///
+/// The members have the ids from 1. One key is the client and the administrator. In production each member has a
+/// machine and a key of its own: see [`NodeConfig::new`].
+#[derive(Clone, Debug)]
+pub struct LocalGroup {
+    dir: PathBuf,
+    membership: Membership,
+}
+
+impl LocalGroup {
+    /// Makes keys for this many members in the folder, and chooses free ports.
+    ///
+    /// # Errors
+    /// The folder holds a group already, or cannot be written.
+    pub fn create(dir: impl AsRef<Path>, members: u32) -> Result<Self, Error> {
+        Self::create_with(dir, members, |membership| membership)
+    }
+
+    /// Like [`Self::create`], with changes to the membership.
+    ///
+    /// # Errors
+    /// As for [`Self::create`]; or the membership cannot work.
+    pub fn create_with(
+        dir: impl AsRef<Path>,
+        members: u32,
+        change: impl FnOnce(MembershipBuilder) -> MembershipBuilder,
+    ) -> Result<Self, Error> {
+        let dir = dir.as_ref().to_owned();
+        std::fs::create_dir_all(&dir)
+            .map_err(|cause| Error::config(format_args!("cannot create {}: {cause}", dir.display())))?;
+        let mut membership = Membership::builder("local").administrator(new_key(&dir.join(CLIENT_KEY))?.public());
+        // The ports stay taken until all are chosen.
+        let mut taken = Vec::new();
+        for id in 1..=members {
+            let (address, listener) = free_port()?;
+            membership = membership.member(id, address.to_string(), new_key(&key_path(&dir, id))?.public());
+            taken.push(listener);
+        }
+        let membership = change(membership).build()?;
+        write_membership(dir.join(MEMBERSHIP), &membership)?;
+        Ok(Self { dir, membership })
+    }
+
+    /// Opens what [`Self::create`] has made.
+    ///
+    /// # Errors
+    /// The folder holds no group.
+    pub fn open(dir: impl AsRef<Path>) -> Result<Self, Error> {
+        let dir = dir.as_ref().to_owned();
+        Ok(Self { membership: read_membership(dir.join(MEMBERSHIP))?, dir })
+    }
+
+    /// The membership with which it was made.
+    #[must_use]
+    pub const fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// The folder in which a member keeps its data.
+    #[must_use]
+    pub fn data_dir(&self, id: u32) -> PathBuf {
+        self.dir.join(format!("member-{id}"))
+    }
+
+    /// The settings of a member.
+    ///
+    /// # Errors
+    /// There is no such member.
+    pub fn node(&self, id: u32) -> Result<NodeConfig, Error> {
+        Ok(NodeConfig::new(self.membership.clone(), SecretKey::load(key_path(&self.dir, id))?, self.data_dir(id)))
+    }
+
+    /// Makes a key for a further member, and chooses its port. Returns its settings, and `next` with it added.
+    ///
+    /// # Errors
+    /// That id has a key already.
+    pub fn new_member(&self, id: u32, next: MembershipBuilder) -> Result<(NodeConfig, MembershipBuilder), Error> {
+        let (key, (address, _)) = (new_key(&key_path(&self.dir, id))?, free_port()?);
+        Ok((self.node(id)?.listen(address), next.member(id, address.to_string(), key.public())))
+    }
+
+    /// The settings of a client, which is an administrator too.
+    ///
+    /// # Errors
+    /// Its key cannot be read.
+    pub fn client(&self) -> Result<ClientConfig, Error> {
+        Ok(ClientConfig::new(self.membership.clone(), SecretKey::load(self.dir.join(CLIENT_KEY))?))
+    }
+}
+
+fn key_path(dir: &Path, id: u32) -> PathBuf {
+    dir.join(format!("member-{id}.key"))
+}
+
+fn new_key(path: &Path) -> Result<SecretKey, Error> {
+    let key = SecretKey::generate()?;
+    key.save(path).map(|()| key)
+}
+
+/// Not port 0: the system gives the ports of that range to outgoing connections too, also while a member is down.
+fn free_port() -> Result<(SocketAddr, TcpListener), Error> {
+    let addresses = (0..1000).map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..20_000))));
+    let mut free = addresses.filter_map(|address| Some((address, TcpListener::bind(address).ok()?)));
+    free.next().ok_or_else(|| Error::config("no port from 10000 to 19999 is free on 127.0.0.1"))
+}
+
+const MEMBERSHIP: &str = "membership.toml";
+const CLIENT_KEY: &str = "client.key";

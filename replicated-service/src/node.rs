@@ -1,0 +1,167 @@
+//! One member of a replicated service.
+//!
+//! ```text
+//! listener -> sessions -> replica of the newest membership -> execution thread -> sessions
+//!                 `---------------- queries -------------------^
+//! ```
+//! The supervisor starts a replica for each membership that names this node, and retires the one before.
+
+mod application;
+mod execution;
+mod founding;
+mod group;
+mod peers;
+mod session;
+mod shared;
+mod store;
+mod supervisor;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use replica_host::journal::Durability;
+use service_protocol::identity::{Caller, PublicKey};
+use service_protocol::membership::Membership;
+use service_protocol::service::Service;
+use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::shared::Shared;
+use self::supervisor::Supervisor;
+use crate::error::Error;
+use crate::key::SecretKey;
+
+/// What a node needs to start.
+#[derive(Clone)]
+#[must_use]
+pub struct NodeConfig {
+    membership: Membership,
+    key: SecretKey,
+    data_dir: PathBuf,
+    listen: Option<SocketAddr>,
+    durability: Durability,
+    direct: Option<Arc<dyn Direct>>,
+}
+
+/// Answers what a client [asks](crate::Client::ask) this member alone, outside the order.
+///
+/// It is for protocols in which one member works ahead and an ordered operation checks its answers later. It must not
+/// change the replicated state.
+pub trait Direct: Send + Sync + 'static {
+    /// Answers a client that the membership admits. Many answers may be under way, so this must not block.
+    fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
+}
+
+impl NodeConfig {
+    /// For the node with this key, which keeps its data in `data_dir`.
+    ///
+    /// The membership may be an earlier one: the node remembers later ones, and learns of those that it has missed. A
+    /// node whose key is not in it waits to be added, and needs [`Self::listen`].
+    pub fn new(membership: Membership, key: SecretKey, data_dir: impl Into<PathBuf>) -> Self {
+        Self { membership, key, data_dir: data_dir.into(), listen: None, durability: Durability::Full, direct: None }
+    }
+
+    /// Listens here, instead of at the address that the membership gives for this node.
+    pub const fn listen(mut self, address: SocketAddr) -> Self {
+        self.listen = Some(address);
+        self
+    }
+
+    /// Lets clients ask this member directly.
+    pub fn direct(mut self, handler: impl Direct) -> Self {
+        self.direct = Some(Arc::new(handler));
+        self
+    }
+
+    /// Does not wait for the disk, for measurements. After a loss of power the member counts as malicious.
+    pub const fn without_sync(mut self) -> Self {
+        self.durability = Durability::None;
+        self
+    }
+}
+
+impl fmt::Debug for NodeConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeConfig").field("key", &self.key).field("data_dir", &self.data_dir).finish_non_exhaustive()
+    }
+}
+
+/// A running member. Dropping it stops it in the background.
+#[must_use = "dropping a node stops it"]
+pub struct Node {
+    shared: Arc<Shared>,
+    address: SocketAddr,
+    /// Set when everything has ended, with the failure if there was one.
+    ended: watch::Receiver<Option<Result<(), Error>>>,
+    running: DropGuard,
+}
+
+impl Node {
+    /// Recovers from the data folder, and begins to serve. Must be called inside a tokio runtime.
+    ///
+    /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
+    /// has lost its disk catches up in the background.
+    ///
+    /// # Errors
+    /// The address or the folder is in use, the folder belongs to another service, or the service refuses its state.
+    pub async fn start(config: NodeConfig, service: impl Service) -> Result<Self, Error> {
+        let (supervisor, address) = Supervisor::start(config, service).await?;
+        let (shared, stop, (end, ended)) = (supervisor.shared(), CancellationToken::new(), watch::channel(None));
+        let running = stop.clone().drop_guard();
+        tokio::spawn(async move { end.send_replace(Some(supervisor.run(&stop).await)) });
+        Ok(Self { shared, address, ended, running })
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub const fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The newest membership that it knows.
+    #[must_use]
+    pub fn membership(&self) -> Membership {
+        self.shared.lineage.borrow().newest().clone()
+    }
+
+    /// Whether it takes requests: it is a member, has the state, and has seen the group order.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.shared.status(self.membership().number()).is_serving
+    }
+
+    /// The id of the member that it takes for the leader, while it is a member itself.
+    #[must_use]
+    pub fn leader(&self) -> Option<u32> {
+        let group = self.shared.group.borrow().clone()?;
+        let leader = group.status.borrow().leader;
+        group.membership.members().get(leader.index()).map(|member| member.id)
+    }
+
+    /// Waits until the node cannot go on, and returns why. It has stopped by then, and can be started again.
+    pub async fn failed(&self) -> Error {
+        end_of(self.ended.clone()).await.err().unwrap_or_else(|| Error::node("the node has stopped"))
+    }
+
+    /// Stops the node, and waits until it has released its address, its folder and the service.
+    pub async fn stop(self) {
+        let Self { shared, ended, running, .. } = self;
+        drop((shared, running));
+        drop(end_of(ended).await);
+    }
+}
+
+async fn end_of(mut ended: watch::Receiver<Option<Result<(), Error>>>) -> Result<(), Error> {
+    let end = ended.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
+    end.unwrap_or_else(|| Err(Error::node("the node's runtime has ended")))
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("address", &self.address).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,142 @@
+//! What the host of a replica needs of the service: the application, a validator, and the way to the clients.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use mod_smart::checkpoint::Snapshot;
+use mod_smart::request::NO_REQUEST;
+use mod_smart::{Answer, Client, Decision, Digest, InstanceId, ReplicaId, Request, RequestId, Sealed};
+use replica_host::keys::VoteKeys;
+use replica_host::{Application, Clients, HostFault, Rejection, Validator};
+use service_protocol::command::{Reading, validate};
+use service_protocol::executor::Image;
+use service_protocol::identity::Caller;
+use service_protocol::membership::Membership;
+use service_protocol::message::ToClient;
+use tokio::time::Instant;
+
+use super::execution::{Execution, Job};
+use super::peers::Peers;
+use crate::error::Error;
+use crate::key::{SecretKey, random};
+
+/// Why a replica cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Fault {
+    #[error(transparent)]
+    Host(#[from] HostFault),
+    #[error(transparent)]
+    Service(#[from] Error),
+}
+
+/// The service as the replica of one membership sees it. Its methods pass their work on to the execution thread.
+#[derive(Clone)]
+pub(super) struct Hosted {
+    pub(super) membership: Membership,
+    pub(super) me: ReplicaId,
+    pub(super) key: SecretKey,
+    pub(super) execution: Arc<Execution>,
+    /// The highest instance in which the replica has sent an ACCEPT since it started.
+    pub(super) accepted: Arc<AtomicU64>,
+    /// The state for the checkpoint that is due. There is none once the membership has changed.
+    pub(super) snapshot: Option<Snapshot>,
+    pub(super) reading_due: Instant,
+}
+
+impl Application for Hosted {
+    type Fault = Fault;
+    type Control = ();
+
+    async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
+        let (number, instance) = (self.membership.number(), decision.instance);
+        if decision.requests.iter().any(|request| request.value().id.client == Client::Replica(self.me)) {
+            self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
+        }
+        self.snapshot = None;
+        self.execution.deliver(number, decision).await?;
+        // The host asks for the snapshot in a method that cannot wait for the thread.
+        if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
+            let image = self.execution.ask(|answer| Job::Image { membership: Some(number), answer }).await?;
+            self.snapshot = image.as_ref().map(Image::encode);
+        }
+        Ok(())
+    }
+
+    fn on_accepting(&mut self, instance: InstanceId) {
+        self.accepted.fetch_max(instance.0, Ordering::SeqCst);
+    }
+
+    fn snapshot(&self) -> Bytes {
+        self.snapshot.as_ref().map(Snapshot::concat).unwrap_or_default()
+    }
+
+    fn shared_snapshot(&self) -> Option<Snapshot> {
+        self.snapshot.clone()
+    }
+
+    fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
+        let image = Image::decode(vec![snapshot]).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
+        self.snapshot = Some(image.encode());
+        self.execution.send(Job::Restore(image));
+        Ok(())
+    }
+
+    /// After a change the service belongs to the next group, so this one saves no further checkpoint.
+    fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
+        if self.snapshot.is_some() { Box::pin(async { Ok(()) }) } else { Box::pin(std::future::pending()) }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let has_changed = self.execution.progress.membership.load(Ordering::Relaxed) > self.membership.number();
+        (!has_changed).then_some(self.reading_due)
+    }
+
+    fn on_timer(&mut self) -> Vec<Bytes> {
+        if self.deadline().is_none_or(|due| Instant::now() < due) {
+            return Vec::new();
+        }
+        self.reading_due = Instant::now() + UNORDERED_READING_PAUSE;
+        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let (group, micros) = (self.membership.view().group(), since.as_micros() as u64);
+        random().map(|nonce| Reading::sign(group, self.me, micros, nonce, &*self.key.0).encode()).into_iter().collect()
+    }
+}
+
+/// Checks the requests that other members pass on.
+pub(super) struct Rules {
+    pub(super) membership: Membership,
+    pub(super) keyring: Arc<VoteKeys>,
+}
+
+impl Validator for Rules {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        let check = |request: &Sealed<Request>| validate(request.value(), &self.membership, &*self.keyring, &mut None);
+        requests.iter().try_for_each(check).map_err(|invalid| Rejection::Malformed(invalid.to_string()))
+    }
+}
+
+/// Tells clients that their session has ended. They need no other answer of the consensus: they resend until they
+/// have a result.
+#[derive(Debug)]
+pub(super) struct Answers {
+    pub(super) membership: u64,
+    pub(super) peers: Arc<Peers>,
+}
+
+impl Clients for Answers {
+    fn answer(&self, id: RequestId, _: Digest, _: Answer) {
+        if let (Client::Frontend(caller), NO_REQUEST) = (id.client, id.sequence) {
+            let ended = ToClient::SessionEnded { membership: self.membership, lowest: id.session };
+            self.peers.send_to_caller(Caller(caller.0), &ended);
+        }
+    }
+}
+
+/// The pause between the execution of a member's reading of its clock and the next reading.
+const READING_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause after a reading that is not ordered, so that readings do not pile up in a group without a quorum.
+const UNORDERED_READING_PAUSE: Duration = Duration::from_secs(10);

@@ -1,0 +1,186 @@
+//! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+
+use mod_smart::{Decision, InstanceId, Sealed};
+use replica_host::work_pool::ClientRoom;
+use service_protocol::executor::Image;
+use service_protocol::identity::Peer;
+use service_protocol::membership::Membership;
+use service_protocol::server::{Messages, Query, Server};
+use service_protocol::service::{BadState, Service};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+
+use super::peers::Peers;
+use crate::error::Error;
+
+/// Work for the thread. A job that a client or the group can cause holds a permit, which bounds the queue in bytes.
+pub(super) enum Job {
+    Deliver {
+        membership: u64,
+        decision: Decision,
+        _room: OwnedSemaphorePermit,
+    },
+    Query {
+        query: Query,
+        accepted: Option<InstanceId>,
+        _room: ClientRoom,
+    },
+    Reply {
+        peer: Peer,
+        number: u64,
+        _room: ClientRoom,
+    },
+    Restore(Image),
+    Recovered {
+        membership: u64,
+    },
+    /// Asks for the state, if it is one of this membership or, without one, in any case.
+    Image {
+        membership: Option<u64>,
+        answer: oneshot::Sender<Option<Image>>,
+    },
+    /// Is answered when the jobs before it are done.
+    Flush(oneshot::Sender<()>),
+}
+
+/// The handle of the thread.
+pub(super) struct Execution {
+    jobs: mpsc::Sender<Job>,
+    room: Arc<Semaphore>,
+    pub(super) progress: Arc<Progress>,
+}
+
+/// What the thread makes known.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The membership under which it serves.
+    pub(super) serving: watch::Sender<Option<u64>>,
+    pub(super) calls: AtomicU64,
+    /// The membership that the state has reached.
+    pub(super) membership: AtomicU64,
+    /// The state after the newest change of the membership, until the supervisor takes it.
+    changed: Mutex<Option<Image>>,
+    has_changed: Notify,
+    is_stopping: AtomicBool,
+    /// Why the thread has ended.
+    ended: watch::Sender<Option<Error>>,
+}
+
+impl Execution {
+    pub(super) fn start(service: impl Service, membership: Membership, peers: Arc<Peers>) -> Result<Self, Error> {
+        let ((jobs, queue), progress) = (mpsc::channel(), Arc::new(Progress::default()));
+        let shown = Arc::clone(&progress);
+        let work = move || {
+            let run = || run(Server::new(service, membership), &queue, &peers, &shown);
+            let why = match catch_unwind(AssertUnwindSafe(run)) {
+                Ok(Ok(())) => "the node has stopped".to_owned(),
+                Ok(Err(cause)) => format!("the service cannot restore its state: {cause}"),
+                Err(_) => "the service has panicked".to_owned(),
+            };
+            shown.serving.send_replace(None);
+            shown.ended.send_replace(Some(Error::Node(why)));
+        };
+        std::thread::Builder::new().name("service".to_owned()).spawn(work).map_err(Error::node)?;
+        Ok(Self { jobs, room: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), progress })
+    }
+
+    /// A job for a thread that has ended is dropped; [`Self::ended`] tells.
+    pub(super) fn send(&self, job: Job) {
+        drop(self.jobs.send(job));
+    }
+
+    /// Waits while too many decisions wait for the service.
+    pub(super) async fn deliver(&self, membership: u64, decision: Decision) -> Result<(), Error> {
+        let bytes: usize = decision.requests.iter().map(|request| request.bytes().len()).sum();
+        let charge = bytes.clamp(DECISION_BYTES_MIN, DECISIONS_BYTES_MAX) as u32;
+        let room = Arc::clone(&self.room).acquire_many_owned(charge).await.map_err(Error::node)?;
+        match self.jobs.send(Job::Deliver { membership, decision, _room: room }) {
+            Ok(()) => Ok(()),
+            Err(_) => Err(self.ended().await),
+        }
+    }
+
+    /// Sends a job, and waits for its answer.
+    pub(super) async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> Result<T, Error> {
+        let (answer, answered) = oneshot::channel();
+        self.send(job(answer));
+        match answered.await {
+            Ok(answer) => Ok(answer),
+            Err(_) => Err(self.ended().await),
+        }
+    }
+
+    /// Waits until the service has executed a change of the membership, and returns the state after it.
+    pub(super) async fn changed(&self) -> Image {
+        loop {
+            if let Some(image) = self.progress.changed.lock().unwrap_or_else(PoisonError::into_inner).take() {
+                return image;
+            }
+            self.progress.has_changed.notified().await;
+        }
+    }
+
+    /// Waits until the thread has dropped the service, and returns why.
+    pub(super) async fn ended(&self) -> Error {
+        let mut ended = self.progress.ended.subscribe();
+        let why = ended.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.unwrap_or_else(|| Error::node("the service has ended"))
+    }
+
+    /// Ends the thread after its present job. The journal still has the decisions that wait.
+    pub(super) async fn stop(&self) {
+        self.progress.is_stopping.store(true, Ordering::Relaxed);
+        drop(self.ask(Job::Flush).await);
+    }
+}
+
+fn run<S: Service>(
+    mut server: Server<S>,
+    queue: &mpsc::Receiver<Job>,
+    peers: &Peers,
+    progress: &Progress,
+) -> Result<(), BadState> {
+    let mut messages = Messages::new();
+    for job in queue.iter().take_while(|_| !progress.is_stopping.load(Ordering::Relaxed)) {
+        let has_changed = perform(&mut server, job, &mut messages)?;
+        messages.drain(..).for_each(|(peer, message)| peers.send(peer, &message));
+        let number = server.membership().number();
+        let serving = server.is_serving().then_some(number);
+        progress.calls.store(server.calls(), Ordering::Relaxed);
+        progress.membership.store(number, Ordering::Relaxed);
+        progress.serving.send_if_modified(|before| std::mem::replace(before, serving) != serving);
+        if has_changed {
+            let image = server.image();
+            *progress.changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(image);
+            progress.has_changed.notify_one();
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the job has changed the membership.
+fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut Messages) -> Result<bool, BadState> {
+    match job {
+        Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
+            return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));
+        }
+        Job::Query { query, accepted, .. } => server.query(query, accepted, messages),
+        Job::Reply { peer, number, .. } => messages.extend(server.reply(peer, number).map(|reply| (peer, reply))),
+        Job::Restore(image) => server.restore(image, messages)?,
+        Job::Recovered { membership } => server.on_recovered(membership),
+        Job::Image { membership, answer } => {
+            drop(answer.send(membership.is_none_or(|number| server.is_in(number)).then(|| server.image())));
+        }
+        Job::Flush(answer) => _ = answer.send(()),
+    }
+    Ok(false)
+}
+
+/// Most bytes of decisions that wait for the service.
+const DECISIONS_BYTES_MAX: usize = 64 << 20;
+
+/// So at most 64 decisions wait, and a slow service slows the votes of its member before it lags far.
+const DECISION_BYTES_MIN: usize = 1 << 20;

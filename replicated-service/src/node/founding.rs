@@ -1,0 +1,108 @@
+//! Fetches the founding state of a membership from its members and those of the one before, from all at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::bail;
+use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use mod_smart::Manifest;
+use mod_smart::checkpoint::split_state;
+use service_protocol::executor::Image;
+use service_protocol::membership::Member;
+use service_protocol::message::{ToClient, ToMember};
+use service_protocol::succession::Lineage;
+
+use crate::error::Error;
+use crate::key::SecretKey;
+use crate::link::Link;
+
+/// Tries until it has the state.
+///
+/// # Errors
+/// This release cannot read it.
+pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey) -> Result<Image, Error> {
+    let number = lineage.newest().number();
+    let members = lineage.previous().into_iter().chain([lineage.newest()]).flat_map(|it| it.members());
+    let helpers: BTreeMap<_, _> = members.filter(|it| it.key != key.public()).map(|it| (it.key, it)).collect();
+    let manifest = believed_manifest(lineage, helpers.values().copied(), key).await;
+    tracing::info!(membership = number, bytes = manifest.bytes(), "fetching the state with which it begins");
+    let download = Mutex::new(Download { missing: (0..manifest.chunks() as u32).collect(), ..Download::default() });
+    let from = async |helper: &Member| {
+        while let Err(error) = download_from(helper, key, (number, &manifest), &download).await {
+            tracing::debug!(member = helper.id, "no chunk of the founding state: {error:#}");
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    // A helper's task ends only when nothing is missing.
+    helpers.values().copied().map(&from).collect::<FuturesUnordered<_>>().next().await;
+    let chunks = download.into_inner().unwrap_or_else(PoisonError::into_inner).chunks;
+    let (_, state) = split_state(chunks.into_values().collect::<Vec<_>>().concat().into()).map_err(Error::node)?;
+    Image::decode(vec![state]).map_err(Error::node)
+}
+
+async fn believed_manifest<'a>(
+    lineage: &Lineage,
+    helpers: impl Iterator<Item = &'a Member>,
+    key: &SecretKey,
+) -> Manifest {
+    let question = &ToMember::FetchManifest { membership: lineage.newest().number() };
+    let claim = |helper: &'a Member| async move {
+        loop {
+            if let Ok(mut link) = Link::visit(helper, key).await
+                && let Ok(ToClient::Manifest(Some(manifest))) = link.ask(question).await
+            {
+                return (helper.key, manifest);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    let (mut claiming, mut claims) = (helpers.map(claim).collect::<FuturesUnordered<_>>(), Vec::new());
+    while let Some(claim) = claiming.next().await {
+        claims.push(claim);
+        if let Some(manifest) = lineage.believed_manifest(&claims) {
+            return manifest.clone();
+        }
+    }
+    tracing::error!("too few members name the same founding state: the service is not deterministic, or they lie");
+    std::future::pending().await
+}
+
+#[derive(Default)]
+struct Download {
+    chunks: BTreeMap<u32, Bytes>,
+    missing: BTreeSet<u32>,
+    last_asked: u32,
+}
+
+impl Download {
+    /// The missing chunks in turn. So the last ones are asked of several helpers, and a slow one holds nothing up.
+    fn next(&mut self) -> Option<u32> {
+        self.last_asked = *self.missing.range(self.last_asked + 1..).next().or(self.missing.first())?;
+        Some(self.last_asked)
+    }
+}
+
+async fn download_from(
+    helper: &Member,
+    key: &SecretKey,
+    (membership, manifest): (u64, &Manifest),
+    download: &Mutex<Download>,
+) -> anyhow::Result<()> {
+    let (mut link, lock) =
+        (Link::visit(helper, key).await?, || download.lock().unwrap_or_else(PoisonError::into_inner));
+    loop {
+        let Some(index) = lock().next() else { return Ok(()) };
+        match link.ask(&ToMember::FetchChunk { membership, index }).await? {
+            ToClient::Chunk(Some(chunk)) if manifest.has(index, &chunk) => {
+                let mut download = lock();
+                download.missing.remove(&index);
+                download.chunks.insert(index, chunk);
+            }
+            _ => bail!("it does not have chunk {index}, or has sent other bytes"),
+        }
+    }
+}
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -1,0 +1,165 @@
+//! This node's replica in the group of one membership.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{Event, InstanceId, ReplicaId};
+use replica_host::disk::DirDisk;
+use replica_host::journal::Durability;
+use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
+use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::net::directory::Directory;
+use replica_host::replica::task::ReplicaStatus;
+use replica_host::replica::{self, CHECKPOINTS, ReplicaSetup};
+use replica_host::settings::handshake::HandshakeParameters;
+use replica_host::work_pool::WorkPool;
+use replica_host::{Application as _, Faults};
+use service_protocol::executor::Image;
+use service_protocol::membership::Membership;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use super::application::{Answers, Fault, Hosted, Rules};
+use super::execution::{Execution, Job};
+use super::peers::Peers;
+use crate::error::Error;
+use crate::key::{SecretKey, contact, pin};
+
+/// What the replicas of a node share.
+pub(super) struct Host {
+    pub(super) key: SecretKey,
+    pub(super) execution: Arc<Execution>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) client_pool: WorkPool,
+    pub(super) member_pool: WorkPool,
+    pub(super) meshes: MeshAcceptor,
+    pub(super) durability: Durability,
+}
+
+/// What sessions need of a replica.
+pub(super) struct Group {
+    pub(super) membership: Membership,
+    pub(super) keyring: Arc<VoteKeys>,
+    pub(super) inbox: mpsc::Sender<Event>,
+    pub(super) status: watch::Receiver<ReplicaStatus>,
+    accepted: Arc<AtomicU64>,
+}
+
+impl Group {
+    /// See [`service_protocol::server::Server::query`].
+    pub(super) fn accepted(&self) -> Option<InstanceId> {
+        let is_silent = self.status.borrow().is_silent;
+        (!is_silent).then(|| InstanceId(self.accepted.load(Ordering::SeqCst)))
+    }
+}
+
+/// A running replica.
+pub(super) struct Replica {
+    pub(super) group: Arc<Group>,
+    pub(super) dir: PathBuf,
+    faults: mpsc::Receiver<Fault>,
+    links: Links,
+}
+
+/// The replica's tasks end when this is dropped.
+struct Links(MeshHandle, MeshAcceptor);
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.1.close(self.0.group());
+        self.0.close();
+    }
+}
+
+impl Replica {
+    /// Recovers the replica from `dir`. `founding` may be missing if the service has moved on to a later membership.
+    pub(super) async fn start(
+        host: &Host,
+        (membership, me): (&Membership, ReplicaId),
+        dir: PathBuf,
+        founding: Option<Image>,
+    ) -> Result<Self, Error> {
+        let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
+        let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
+        let keyring = Arc::new(VoteKeys::new(group, membership.members().iter().map(pin).collect()));
+        let (mesh, events) = Mesh::start(MeshSetup {
+            group,
+            terms: HandshakeParameters::plain(group),
+            me,
+            identity: key.identity.clone(),
+            binding: VoteBinding::sign(group, me, &vote_key, key),
+            peers: view.replicas().filter(|other| *other != me).collect(),
+            directory: Arc::new(Directory::fixed(membership.members().iter().map(|it| vec![contact(it)]).collect())),
+            keyring: Arc::clone(&keyring),
+            announcements: Arc::new(()),
+            limits: MeshLimits::default(),
+        })
+        .map_err(Error::node)?;
+        host.meshes.open(&mesh);
+        let (links, (reporter, faults)) = (Links(mesh.clone(), host.meshes.clone()), Faults::channel());
+        let setup = ReplicaSetup {
+            me,
+            view: view.clone(),
+            limits: membership.limits(),
+            dir: dir.clone(),
+            journal_dir: dir.join(JOURNAL),
+            durability: host.durability,
+            vote_key,
+            mesh: (mesh, events),
+            validator: Arc::new(Rules { membership: membership.clone(), keyring: Arc::clone(&keyring) }),
+            clients: Arc::new(Answers { membership: number, peers: Arc::clone(&host.peers) }),
+            client_pool: host.client_pool.clone(),
+            member_pool: host.member_pool.clone(),
+            faults: reporter,
+        };
+        let hosted = Hosted {
+            membership: membership.clone(),
+            me,
+            key: host.key.clone(),
+            execution: Arc::clone(&host.execution),
+            accepted: Arc::default(),
+            snapshot: None,
+            reading_due: Instant::now(),
+        };
+        let make = |checkpoint: Option<Bytes>| {
+            let mut hosted = hosted.clone();
+            match checkpoint {
+                Some(checkpoint) => hosted.restore(checkpoint)?,
+                None => founding.iter().for_each(|image| host.execution.send(Job::Restore(image.clone()))),
+            }
+            Ok(hosted)
+        };
+        let handle = replica::start(setup, make).await.map_err(Error::node)?;
+        let (membership, accepted) = (membership.clone(), hosted.accepted);
+        let group = Arc::new(Group { membership, keyring, inbox: handle.inbox, status: handle.status, accepted });
+        Ok(Self { group, dir, faults, links })
+    }
+
+    /// Waits until it cannot go on.
+    pub(super) async fn failed(&mut self) -> Error {
+        self.faults.recv().await.map_or_else(|| Error::node("the replica has ended"), Error::node)
+    }
+
+    /// Ends its tasks, and waits until they have released its folder.
+    pub(super) async fn stop(self) {
+        let Self { group, dir, links, .. } = self;
+        drop((group, links));
+        wait_until_released(&dir).await;
+    }
+}
+
+/// The host's tasks end one after the other, and only the locks on their folders show when the last has.
+pub(super) async fn wait_until_released(dir: &Path) {
+    let is_held = |folder: &&str| dir.join(folder).exists() && DirDisk::open(dir.join(folder)).is_err();
+    let deadline = Instant::now() + RELEASE_PATIENCE;
+    while [JOURNAL, CHECKPOINTS].iter().any(is_held) && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+const JOURNAL: &str = "journal";
+
+const RELEASE_PATIENCE: Duration = Duration::from_secs(30);

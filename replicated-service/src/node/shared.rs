@@ -1,0 +1,36 @@
+//! What the supervisor of a node makes known to its sessions.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use service_protocol::message::Status;
+use service_protocol::succession::Lineage;
+use tokio::sync::watch;
+
+use super::Direct;
+use super::group::{Group, Host};
+use super::store::Founding;
+
+pub(super) struct Shared {
+    pub(super) host: Host,
+    pub(super) direct: Option<Arc<dyn Direct>>,
+    /// Durable before it is shown here.
+    pub(super) lineage: watch::Sender<Lineage>,
+    /// The replica of the newest membership, once it runs.
+    pub(super) group: watch::Sender<Option<Arc<Group>>>,
+    pub(super) founding: watch::Sender<Option<Arc<Founding>>>,
+}
+
+impl Shared {
+    /// What this node says to a client that goes by this membership.
+    pub(super) fn status(&self, membership: u64) -> Status {
+        let progress = &self.host.execution.progress;
+        let serving = *progress.serving.borrow();
+        self.lineage.borrow().status(membership, serving, progress.calls.load(Ordering::Relaxed))
+    }
+
+    /// The replica of this membership, if it is the newest and runs.
+    pub(super) fn group(&self, membership: u64) -> Option<Arc<Group>> {
+        self.group.borrow().clone().filter(|group| group.membership.number() == membership)
+    }
+}

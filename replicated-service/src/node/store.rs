@@ -1,0 +1,149 @@
+//! The data folder of a node.
+//!
+//! ```text
+//! memberships    the lineage: format u32 | memberships | CRC-32C
+//! founding-N/    the state with which membership N begins, as a checkpoint
+//! group-N/       the journal and the checkpoints of the replica under membership N
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mod_smart::{InstanceId, Manifest};
+use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
+use replica_host::disk::{DirDisk, Disk as _, unknown_format};
+use service_protocol::executor::Image;
+use service_protocol::membership::Membership;
+use service_protocol::succession::Lineage;
+
+use crate::error::Error;
+
+/// The folder, locked. Its methods block.
+#[derive(Clone, Debug)]
+pub(super) struct Store(Arc<DirDisk>);
+
+/// A stored founding state, from which other nodes fetch.
+#[derive(Debug)]
+pub(super) struct Founding {
+    pub(super) membership: u64,
+    pub(super) manifest: Manifest,
+    checkpoints: CheckpointStore,
+}
+
+impl Founding {
+    pub(super) fn chunk(&self, index: u32) -> Option<Bytes> {
+        let chunk = self.checkpoints.read_chunk(INSTANCE, index);
+        chunk.inspect_err(|error| tracing::error!(%error, "cannot read the founding state for another node")).ok()?
+    }
+}
+
+impl Store {
+    pub(super) fn open(dir: &Path) -> Result<Self, Error> {
+        Ok(Self(Arc::new(DirDisk::open(dir).map_err(Error::node)?)))
+    }
+
+    /// The stored lineage, checked against the membership that the node was given. A newer one replaces it.
+    pub(super) fn lineage(&self, given: &Membership) -> Result<Lineage, Error> {
+        let mut lineage = self.read_lineage()?.unwrap_or_else(|| Lineage::new(given.clone()));
+        let is_same = lineage.get(given.number()).is_none_or(|stored| stored == given);
+        if !is_same || lineage.newest().name() != given.name() {
+            return Err(Error::config(format_args!(
+                "{} holds the data of another service, or membership {} was edited. Start with the unchanged membership; an administrator changes it with a request",
+                self.0.root().display(),
+                given.number()
+            )));
+        }
+        if given.number() > lineage.newest().number() && !lineage.extend(given) {
+            lineage = Lineage::new(given.clone());
+        }
+        self.write_lineage(&lineage).map(|()| lineage)
+    }
+
+    fn read_lineage(&self) -> Result<Option<Lineage>, Error> {
+        let path = self.0.root().join(LINEAGE);
+        let bytes = match std::fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|cause| Error::node(format_args!("cannot read {}: {cause}", path.display())))?,
+        };
+        let intact = bytes.split_last_chunk().filter(|(content, sum)| crc32c::crc32c(content).to_be_bytes() == **sum);
+        let Some((content, _)) = intact else {
+            let remedy = "remove it, and start with the newest membership";
+            return Err(Error::node(format_args!("{} is damaged: {remedy}", path.display())));
+        };
+        let lineage = content.strip_prefix(&FORMAT).and_then(|rest| Lineage::decode(rest.to_vec().into()).ok());
+        lineage.map(Some).ok_or_else(|| Error::node(unknown_format(path, "memberships")))
+    }
+
+    pub(super) fn write_lineage(&self, lineage: &Lineage) -> Result<(), Error> {
+        let mut bytes = [&FORMAT[..], &lineage.encode()].concat();
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        self.0.replace(LINEAGE, "memberships.new", &bytes).map_err(Error::node)
+    }
+
+    pub(super) fn group_dir(&self, membership: u64) -> PathBuf {
+        self.0.root().join(format!("{GROUP}{membership}"))
+    }
+
+    /// The founding state of this membership, unless it is missing or damaged.
+    pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<(Founding, Image)>, Error> {
+        if !self.founding_dir(membership).exists() {
+            return Ok(None);
+        }
+        let (checkpoints, opened) = self.open_founding(membership)?;
+        let Some(found) = opened.newest else { return Ok(None) };
+        let image = Image::decode(vec![found.checkpoint.application]).map_err(Error::node)?;
+        Ok(Some((Founding { membership: membership.number(), manifest: found.manifest, checkpoints }, image)))
+    }
+
+    pub(super) fn write_founding(&self, image: &Image) -> Result<Founding, Error> {
+        let (checkpoints, _) = self.open_founding(image.membership())?;
+        let checkpoint = SharedCheckpoint { instance: INSTANCE, sessions: Bytes::new(), application: image.encode() };
+        let manifest = checkpoints.save_shared(&checkpoint).map_err(Error::node)?;
+        // Opened again, so that the store does not keep the state in memory to compare the next one with.
+        drop(checkpoints);
+        let (checkpoints, _) = self.open_founding(image.membership())?;
+        Ok(Founding { membership: image.membership().number(), manifest, checkpoints })
+    }
+
+    fn open_founding(
+        &self,
+        membership: &Membership,
+    ) -> Result<(CheckpointStore, replica_host::checkpoint::Opened), Error> {
+        let disk = DirDisk::open_shared(self.founding_dir(membership)).map_err(Error::node)?;
+        CheckpointStore::open(Arc::new(disk), membership.view().group()).map_err(Error::node)
+    }
+
+    fn founding_dir(&self, membership: &Membership) -> PathBuf {
+        self.0.root().join(format!("{FOUNDING}{}", membership.number()))
+    }
+
+    /// Removes the founding states, or the groups, of the memberships before this one.
+    pub(super) fn remove_before(&self, prefix: &str, membership: u64) {
+        let is_before = |name: &str| name.strip_prefix(prefix)?.parse().ok().filter(|it: &u64| *it < membership);
+        for entry in std::fs::read_dir(self.0.root()).into_iter().flatten().flatten() {
+            if entry.file_name().to_str().and_then(is_before).is_some()
+                && let Err(error) = std::fs::remove_dir_all(entry.path())
+            {
+                tracing::warn!(%error, "cannot remove {}, which is no longer needed", entry.path().display());
+            }
+        }
+    }
+
+    /// Runs a method on a thread that may block.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let store = self.clone();
+        tokio::task::spawn_blocking(move || work(&store)).await.map_err(Error::node)?
+    }
+}
+
+pub(super) const FOUNDING: &str = "founding-";
+pub(super) const GROUP: &str = "group-";
+const LINEAGE: &str = "memberships";
+const FORMAT: [u8; 4] = 1_u32.to_be_bytes();
+
+/// The instance under which a founding state is stored. It means nothing.
+const INSTANCE: InstanceId = InstanceId(1);

@@ -1,0 +1,107 @@
+//! Operations and queries, with members that stop and come back.
+
+use std::time::{Duration, SystemTime};
+
+use futures::future::join_all;
+use replicated_service::{
+    BoxFuture, Bytes, Caller, Client, ClientConfig, Direct, Error, Failure, FaultModel, Node, OPERATION_BYTES_MAX,
+    PublicKey, SecretKey, WrittenSettings,
+};
+
+use crate::world::{Log, World, number, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operations_under_way_together_are_executed_once_and_in_order_and_survive_every_restart() {
+    let mut world = World::of(4, |membership| membership.checkpoint_interval(4)).await;
+    let client = world.client().await;
+    let results = join_all((0..5000).map(|_| client.invoke("x"))).await;
+    assert!(results.into_iter().map(|result| number(&result.unwrap())).eq(1..=5000));
+    let large = join_all((0..5).map(|_| client.invoke("large"))).await;
+    assert!(large.into_iter().all(|result| result.unwrap().len() == 600 << 10), "more than one reply holds");
+
+    world.stop(4).await;
+    for expected in 5001..=5030 {
+        assert_eq!(number(&client.invoke("x").await.unwrap()), expected);
+        assert_eq!(number(&client.query("").await.unwrap()), expected);
+    }
+    world.start(4).await;
+    until("the member has caught up", || world.nodes[&4].is_serving()).await;
+    for id in 1..=4 {
+        world.stop(id).await;
+    }
+    let waiting = tokio::spawn({
+        let client = client.clone();
+        async move { client.invoke("x").await }
+    });
+    for id in 2..=4 {
+        world.start(id).await;
+    }
+    assert_eq!(number(&waiting.await.unwrap().unwrap()), 5031);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn members_agree_on_time_random_bytes_and_client_and_serve_only_whom_they_admit() {
+    let micros = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_micros() as u64;
+    let (began, user) = (micros(SystemTime::now()), SecretKey::generate().unwrap());
+    let world = World::of(4, |membership| membership.client(user.public())).await;
+    let config = |key: &SecretKey| ClientConfig::new(world.group.membership().clone(), key.clone());
+    let client = Client::connect(config(&user)).await.unwrap();
+    let time = number(&client.invoke("time").await.unwrap());
+    assert!((began..=micros(SystemTime::now())).contains(&time));
+    while number(&client.invoke("time").await.unwrap()) == time {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_ne!(client.invoke("random").await.unwrap(), client.invoke("random").await.unwrap());
+    assert_eq!(client.invoke("client").await.unwrap(), user.public().to_string());
+
+    let too_large = client.invoke(vec![0; OPERATION_BYTES_MAX + 1]).await;
+    assert_eq!(too_large, Err(Failure::OperationTooLarge.into()));
+    let change = client.change_members(client.membership().next().build().unwrap()).await;
+    assert_eq!(change, Err(Failure::NotAdministrator.into()));
+    let stranger = Client::connect(config(&SecretKey::generate().unwrap())).await;
+    assert_eq!(stranger.unwrap_err(), Failure::NotAdmitted.into());
+    world.end().await;
+}
+
+#[tokio::test]
+async fn two_of_three_members_that_only_crash_go_on_and_a_client_names_those_that_it_misses() {
+    let settings = WrittenSettings { fault_model: Some(FaultModel::Crash), ..WrittenSettings::default() };
+    let mut world = World::of(3, |membership| membership.ordering(settings.try_into().unwrap())).await;
+    let client = world.client().await;
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    world.stop(1).await;
+    assert_eq!(client.invoke("x").await.unwrap(), "2");
+    assert_eq!(client.query("").await.unwrap(), "2");
+    world.stop(2).await;
+    let config = world.group.client().unwrap().timeout(Duration::from_millis(300));
+    let Err(Error::Unreachable(why)) = Client::connect(config).await else { panic!("one member is no quorum") };
+    assert!(why.contains("member 1 at 127.0.0.1:") && why.contains("member 2 at"), "{why}");
+    world.end().await;
+}
+
+struct Echo;
+
+impl Direct for Echo {
+    fn answer(&self, _: PublicKey, _: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
+        Box::pin(async { question })
+    }
+}
+
+#[tokio::test]
+async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node() {
+    let mut world = World::of(1, |membership| membership).await;
+    assert!(matches!(world.client().await.ask(1, "echo").await, Err(Error::Unreachable(_))), "it has no handler");
+    let twice = Node::start(world.group.node(1).unwrap(), Log::default()).await;
+    assert!(twice.unwrap_err().to_string().contains("another process holds this directory"));
+    world.stop(1).await;
+
+    let node = Node::start(world.group.node(1).unwrap().direct(Echo), Log::default()).await.unwrap();
+    let client = world.client().await;
+    assert_eq!(client.ask(1, "echo").await.unwrap(), "echo");
+    assert_eq!(client.ask(2, "echo").await.unwrap_err().to_string(), "the service has no member 2");
+    tokio::select! {
+        result = client.invoke("panic") => panic!("{result:?}"),
+        failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
+    }
+}

@@ -1,0 +1,62 @@
+//! The examples, with each member of the map in a process of its own.
+
+use std::process::{Child, Command, Stdio};
+
+use crate::{counter, map};
+
+#[test]
+fn the_counter_goes_on_without_its_leader() {
+    counter::main().unwrap();
+}
+
+#[test]
+fn the_map_has_fewer_than_150_lines() {
+    assert!(include_str!("../../examples/map.rs").lines().count() < 150);
+}
+
+#[tokio::test]
+async fn the_map_answers_rightly_with_a_member_that_lies_and_one_that_is_killed() {
+    if let Ok(arguments) = std::env::var(ARGUMENTS) {
+        panic!("the member has ended: {:?}", map::run(&arguments.split('\n').collect::<Vec<_>>()).await);
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let run = async |command: &str| {
+        map::run(&[folder].into_iter().chain(command.split(' ')).collect::<Vec<_>>()).await.unwrap()
+    };
+    assert_eq!(run("init").await, "4 members");
+    let mut members = vec![Member::start(folder, "serve", 1), Member::start(folder, "lie", 2)];
+    members.extend([3, 4].map(|id| Member::start(folder, "serve", id)));
+    assert_eq!(run("put colour red").await, "null");
+    assert_eq!(run("get colour").await, "\"red\"");
+
+    // The leader. Two correct answers are no quorum, so reads are ordered from here on.
+    drop(members.remove(0));
+    assert_eq!(run("put colour blue").await, "\"red\"");
+    assert_eq!(run("put shape round").await, "null");
+    assert_eq!(run("keys").await, r#"["colour","shape"]"#);
+
+    members.push(Member::start(folder, "serve", 1));
+    drop(members.remove(1));
+    assert_eq!(run("remove colour").await, "\"blue\"", "one of the two equal results is the restarted member's");
+    assert_eq!(run("size").await, "1");
+}
+
+/// This test program again, as a member. It is killed when this is dropped.
+struct Member(Child);
+
+impl Member {
+    fn start(folder: &str, role: &str, id: u32) -> Self {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.arg("the_map_answers_rightly").env(ARGUMENTS, format!("{folder}\n{role}\n{id}"));
+        Self(command.stdout(Stdio::null()).spawn().unwrap())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+const ARGUMENTS: &str = "MAP_MEMBER_ARGUMENTS";

@@ -1,0 +1,41 @@
+//! Memberships and keys as people write them.
+
+use replicated_service::{SecretKey, read_membership, write_membership};
+
+#[test]
+fn a_membership_reads_alike_however_it_is_saved_and_mistakes_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("membership.toml");
+    let member = |id: u8| {
+        format!("[[member]]\nid = {id}\naddress = \"node{id}:7100\"\nkey = \"{}\"\n", format!("a{id}").repeat(32))
+    };
+    let read = |text: &str| std::fs::write(&path, text).map(|()| read_membership(&path)).unwrap();
+    let text = format!("name = \"stock\"\nany_client = true\n{}{}", member(1), member(2));
+    let membership = read(&text).unwrap();
+    let reordered = format!("\u{feff}any_client = true\nname = \"stock\"\n{}{}", member(2), member(1));
+    assert_eq!(read(&reordered.replace('\n', "\r\n").replace("a1", "A1")).unwrap(), membership);
+    write_membership(&path, &membership).unwrap();
+    assert_eq!(read_membership(&path).unwrap(), membership);
+
+    for (wrong, cause) in [
+        (text.replace("any_client", "any_clients"), "any_clients"),
+        (text.replace("a2", "a1"), "members 1 and 2 have the same key"),
+        (text.replace("a2a2\"", "\""), "64 hexadecimal digits"),
+        (text.replace("node2:7100", "node2"), "the address of member 2 is not host:port"),
+        (format!("{text}[ordering]\ntentative = true"), "tentative must be off"),
+    ] {
+        let error = read(&wrong).unwrap_err().to_string();
+        assert!(error.contains(cause) && error.contains("membership.toml"), "{error}");
+    }
+}
+
+#[test]
+fn a_key_is_never_overwritten_and_one_of_another_kind_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, key) = (folder.path().join("key"), SecretKey::generate().unwrap());
+    key.save(&path).unwrap();
+    assert!(SecretKey::generate().unwrap().save(&path).is_err());
+    assert_eq!(SecretKey::load(&path).unwrap().public(), key.public());
+    std::fs::write(&path, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    assert!(SecretKey::load(&path).unwrap_err().to_string().contains("no Ed25519 key"));
+}

@@ -1,0 +1,13 @@
+//! The library as its users see it: real nodes with sockets and disks.
+#![allow(clippy::unwrap_used)]
+
+mod calls;
+#[path = "../../examples/counter.rs"]
+mod counter;
+mod examples;
+mod files;
+#[allow(dead_code, reason = "the tests call `run` in the place of `main`")]
+#[path = "../../examples/map.rs"]
+mod map;
+mod members;
+mod world;

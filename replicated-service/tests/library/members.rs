@@ -1,0 +1,84 @@
+//! Changes of the membership while clients send.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use replicated_service::{Error, Failure, Node};
+
+use crate::world::{Log, World, number, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_replaced_added_and_removed_under_load_and_each_operation_is_executed_once() {
+    let mut world = World::of(4, |membership| membership).await;
+    let (administrator, user, is_over) = (world.client().await, world.client().await, Arc::new(AtomicBool::new(false)));
+    assert_eq!(administrator.invoke(vec![1; 700 << 10]).await.unwrap(), "1", "a state of several chunks");
+    let load = tokio::spawn({
+        let is_over = Arc::clone(&is_over);
+        async move {
+            let mut expected = 1;
+            while !is_over.load(Ordering::Relaxed) {
+                expected += 1;
+                assert_eq!(number(&user.invoke("x").await.unwrap()), expected);
+                assert_eq!(number(&user.query("").await.unwrap()), expected);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            expected
+        }
+    });
+
+    let first = administrator.membership();
+    let second = world.start_new(5, first.next().without_member(1)).await.build().unwrap();
+    world.stop(4).await;
+    administrator.change_members(second.clone()).await.unwrap();
+    assert_eq!(administrator.change_members(second.clone()).await, Err(Failure::NotNext.into()));
+    // It has missed the change, and has only the first membership.
+    world.start(4).await;
+    until("the late member serves", || world.nodes[&4].is_serving() && world.nodes[&4].membership() == second).await;
+    until("the old group is gone", || !world.group.data_dir(2).join("group-0").exists()).await;
+    world.stop(2).await;
+    world.start(2).await;
+
+    let mut third = second.next().without_member(2).without_member(3).without_member(4).without_member(5);
+    for id in 6..=9 {
+        third = world.start_new(id, third).await;
+    }
+    administrator.change_members(third.build().unwrap()).await.unwrap();
+    let late_client = world.client().await;
+    assert_eq!(late_client.membership().number(), 2, "it has followed from the first membership");
+    is_over.store(true, Ordering::Relaxed);
+    let executed = load.await.unwrap();
+    for id in 1..=5 {
+        world.stop(id).await;
+    }
+    assert_eq!(number(&late_client.invoke("x").await.unwrap()), executed + 1);
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_filled_after_a_change() {
+    let mut world = World::of(4, |membership| membership.checkpoint_interval(4)).await;
+    let client = world.client().await;
+    let (_, absent) = world.group.new_member(5, client.membership().next().without_member(1)).unwrap();
+    let (_, absent) = world.group.new_member(6, absent.without_member(2)).unwrap();
+    let Err(Error::Unreachable(why)) = client.change_members(absent.build().unwrap()).await else { panic!("changed") };
+    assert!(why.contains("nothing was changed") && why.contains("member 5 at") && why.contains("member 6 at"), "{why}");
+
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+    world.stop(3).await;
+    std::fs::remove_dir_all(world.group.data_dir(3)).unwrap();
+    for expected in 2..=20 {
+        assert_eq!(number(&client.invoke("x").await.unwrap()), expected);
+    }
+    world.start(3).await;
+    until("it serves again", || world.nodes[&3].is_serving()).await;
+    assert_eq!(world.nodes[&3].membership().number(), 1);
+
+    world.stop(3).await;
+    let edited = world.group.membership().next().checkpoint_interval(5).build().unwrap();
+    let key = replicated_service::SecretKey::generate().unwrap();
+    let config = replicated_service::NodeConfig::new(edited, key, world.group.data_dir(3));
+    assert!(Node::start(config, Log::default()).await.unwrap_err().to_string().contains("membership 1 was edited"));
+    world.end().await;
+}

@@ -1,0 +1,196 @@
+//! The client's side of the protocol: it sends to all members, and believes what enough of them answer alike.
+
+mod calls;
+mod queries;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{ReplicaId, SessionId, Signer, Time, Voters};
+
+use self::calls::Calls;
+use self::queries::Queries;
+use crate::command::Operation;
+use crate::identity::{Caller, Introduction};
+use crate::limits::OPERATION_BYTES_MAX;
+use crate::membership::Membership;
+use crate::message::{Status, ToClient, ToMember};
+use crate::outcome::Failure;
+use crate::succession::Successor;
+use crate::tally::Tally;
+
+/// The host's name for an operation. No two that are under way may share one, and a query's is never used again.
+pub type Ticket = u64;
+
+/// What the host must do for a client.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Send this to these members. It may be lost.
+    Send(Voters, ToMember),
+    /// An operation has ended.
+    Done(Ticket, Result<Bytes, Failure>),
+    /// Drop all links, and connect to these members. Later outputs and inputs name replicas of their view.
+    Moved(Membership),
+}
+
+/// A client, without its links. After any inputs, the host calls [`Client::poll`].
+pub struct Client {
+    membership: Membership,
+    successor: Successor,
+    /// The members that have said that they serve, over a link that still stands.
+    serving: Voters,
+    /// How many calls each member has executed.
+    progress: Tally<u64>,
+    calls: Calls,
+    queries: Queries,
+    ping_due: Time,
+    outputs: Vec<Output>,
+}
+
+/// What a client signs with.
+pub struct Credentials {
+    /// The public half of `key`, which no other client may ever have used.
+    pub caller: Caller,
+    /// Seals requests.
+    pub key: Box<dyn Signer + Send>,
+    /// The client's statement for this caller.
+    pub introduction: Introduction,
+    /// The number of its first session: the microseconds since 1970.
+    pub session: SessionId,
+}
+
+impl Client {
+    /// A client that goes by this membership until it learns of a later one.
+    #[must_use]
+    pub fn new(membership: Membership, credentials: Credentials) -> Self {
+        Self {
+            successor: Successor::of(membership.clone()),
+            membership,
+            serving: Voters::NONE,
+            progress: Tally::default(),
+            calls: Calls::new(credentials),
+            queries: Queries::default(),
+            ping_due: Time(0),
+            outputs: Vec::new(),
+        }
+    }
+
+    /// The membership that it goes by.
+    #[must_use]
+    pub const fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// The members that serve it at present.
+    #[must_use]
+    pub const fn serving(&self) -> Voters {
+        self.serving
+    }
+
+    /// Orders an operation. Those of one client are executed in the order of these calls. The host bounds their size.
+    pub fn invoke(&mut self, ticket: Ticket, operation: Operation) {
+        match &operation {
+            Operation::Execute(bytes) | Operation::Query(bytes) if bytes.len() > OPERATION_BYTES_MAX => {
+                self.outputs.push(Output::Done(ticket, Err(Failure::OperationTooLarge)));
+            }
+            _ => self.calls.push(ticket, operation),
+        }
+    }
+
+    /// Reads without ordering. If no quorum answers alike, the read is ordered.
+    pub fn query(&mut self, now: Time, ticket: Ticket, operation: Bytes) {
+        if !self.membership.view().is_quorum(self.serving) || operation.len() > OPERATION_BYTES_MAX {
+            return self.invoke(ticket, Operation::Query(operation));
+        }
+        let membership = self.membership.number();
+        self.queries.begin(now, ticket, operation.clone(), self.serving);
+        self.outputs.push(Output::Send(self.serving, ToMember::Query { membership, id: ticket, operation }));
+    }
+
+    /// A link to this member has come up, and the host has sent its [`ToMember::Hello`].
+    pub fn on_connected(&mut self, member: ReplicaId) {
+        self.on_disconnected(member);
+        self.ping([member].into_iter().collect());
+    }
+
+    /// The link to this member is down.
+    pub fn on_disconnected(&mut self, member: ReplicaId) {
+        self.serving = self.serving.iter().filter(|other| *other != member).collect();
+    }
+
+    /// Takes a message of a member.
+    pub fn on_message(&mut self, now: Time, member: ReplicaId, message: ToClient) {
+        let (view, number) = (self.membership.view(), self.membership.number());
+        match message {
+            ToClient::Status(status) if status.membership == number => self.on_status(member, &status),
+            ToClient::Reply { number, outcome } => {
+                self.calls.on_reply(view, member, number, outcome, &mut self.outputs)
+            }
+            ToClient::SessionEnded { membership, lowest } if membership == number => {
+                self.calls.on_session_ended(view, member, lowest);
+            }
+            ToClient::Answer { id, result } => {
+                let believed = self.queries.on_answer(now, view, member, id, result);
+                self.outputs.extend(believed.map(|result| Output::Done(id, Ok(result))));
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends what is due, and returns what the host must do, in order.
+    pub fn poll(&mut self, now: Time) -> Vec<Output> {
+        while let Some((ticket, operation)) = self.queries.take_due(now) {
+            self.calls.push(ticket, Operation::Query(operation));
+        }
+        self.calls.poll(now, &self.membership, self.serving, &mut self.outputs);
+        if now >= self.ping_due {
+            self.ping_due = now.after(PING_INTERVAL);
+            self.ping(self.membership.view().replicas().collect());
+        }
+        std::mem::take(&mut self.outputs)
+    }
+
+    /// When [`Self::poll`] is due without any input.
+    #[must_use]
+    pub fn deadline(&self) -> Time {
+        [self.calls.deadline(), self.queries.deadline()].into_iter().flatten().fold(self.ping_due, Time::min)
+    }
+
+    fn ping(&mut self, members: Voters) {
+        let ping = ToMember::Ping { membership: self.membership.number(), awaited: self.calls.awaited() };
+        self.outputs.push(Output::Send(members, ping));
+    }
+
+    fn on_status(&mut self, member: ReplicaId, status: &Status) {
+        self.progress.add(member, &status.calls);
+        let executed = self.membership.view().highest_believable(self.progress.iter());
+        self.calls.on_progress(executed.copied().unwrap_or_default());
+        if let Some(next) = self.successor.on_status(member, status) {
+            self.move_to(next);
+        } else if !status.is_serving {
+            self.on_disconnected(member);
+        } else if self.serving.insert(member) {
+            self.calls.resend([member].into_iter().collect(), self.membership.number(), &mut self.outputs);
+        }
+    }
+
+    fn move_to(&mut self, next: Membership) {
+        (self.successor, self.serving, self.progress) = (Successor::of(next.clone()), Voters::NONE, Tally::default());
+        self.membership = next.clone();
+        self.calls.on_moved();
+        // Their answers were those of other members.
+        while let Some((ticket, operation)) = self.queries.take_due(Time(u64::MAX)) {
+            self.calls.push(ticket, Operation::Query(operation));
+        }
+        self.outputs.push(Output::Moved(next));
+    }
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Client").field("membership", &self.membership.number()).finish_non_exhaustive()
+    }
+}
+
+/// How often a client asks each member for its status. A link that stays silent much longer is broken.
+pub const PING_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,180 @@
+//! A client's ordered operations: one call is under way, and the others gather for the next.
+//!
+//! So one signature covers many operations under load, they keep their order, and a member needs only the last reply.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{Client, FrontendId, ReplicaId, Request, RequestId, Sequence, SessionId, Time, View, Voters};
+
+use super::{Credentials, Output, Ticket};
+use crate::command::{Call, Operation};
+use crate::limits::{CALL_BYTES_FULL, CALL_OPERATIONS_MAX};
+use crate::membership::Membership;
+use crate::message::ToMember;
+use crate::outcome::{Failure, Outcome};
+use crate::tally::Tally;
+
+pub(super) struct Calls {
+    credentials: Credentials,
+    waiting: VecDeque<(Ticket, Operation)>,
+    flight: Option<Flight>,
+    /// The number of the last call.
+    number: u64,
+    /// The last request of the present session.
+    sequence: Sequence,
+    /// The lowest session that each member has named as open since the present one began.
+    open_sessions: Tally<SessionId>,
+    /// How many calls the service has executed at least.
+    executed: u64,
+}
+
+/// The call that is under way.
+struct Flight {
+    call: Call,
+    tickets: Vec<Ticket>,
+    /// [`Calls::executed`] when it began.
+    since: u64,
+    /// `None` while it needs a new one.
+    request: Option<Bytes>,
+    replies: Tally<Bytes>,
+    resend_at: Time,
+    pause: Duration,
+}
+
+impl Calls {
+    pub(super) fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            waiting: VecDeque::new(),
+            flight: None,
+            number: 0,
+            sequence: Sequence(0),
+            open_sessions: Tally::default(),
+            executed: 0,
+        }
+    }
+
+    pub(super) fn push(&mut self, ticket: Ticket, operation: Operation) {
+        self.waiting.push_back((ticket, operation));
+    }
+
+    pub(super) fn awaited(&self) -> Option<u64> {
+        self.flight.as_ref().map(|flight| flight.call.number)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.flight.as_ref().map(|flight| flight.resend_at)
+    }
+
+    pub(super) fn on_progress(&mut self, executed: u64) {
+        self.executed = self.executed.max(executed);
+    }
+
+    pub(super) fn poll(&mut self, now: Time, membership: &Membership, serving: Voters, outputs: &mut Vec<Output>) {
+        // Until a member serves under it, this membership may be an old one that a later one corrects.
+        if !membership.admits(self.credentials.introduction.client) && membership.view().is_believable(serving) {
+            let sent = self.flight.take().into_iter().flat_map(|flight| flight.tickets);
+            outputs.extend(sent.map(|ticket| Output::Done(ticket, Err(Failure::Forgotten))));
+            outputs.extend(self.waiting.drain(..).map(|(ticket, _)| Output::Done(ticket, Err(Failure::NotAdmitted))));
+        }
+        if self.flight.is_none() && membership.view().is_believable(serving) {
+            self.flight = self.gather(now);
+        }
+        let Some(flight) = &mut self.flight else { return };
+        if flight.request.is_none() {
+            self.sequence = self.sequence.next();
+            let Credentials { caller, key, session, .. } = &self.credentials;
+            let id = RequestId {
+                client: Client::Frontend(FrontendId(caller.0)),
+                session: *session,
+                sequence: self.sequence,
+            };
+            let request = Request { id, body: flight.call.encode() }.seal(membership.view().group(), &**key);
+            (flight.request, flight.pause) = (Some(request.bytes().clone()), RESEND_PAUSE_MIN);
+        } else if now >= flight.resend_at {
+            flight.pause = (flight.pause * 2).min(RESEND_PAUSE_MAX);
+        } else {
+            return;
+        }
+        flight.resend_at = now.after(flight.pause);
+        self.resend(serving, membership.number(), outputs);
+    }
+
+    /// Sends the request to those of these members that have not replied.
+    pub(super) fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
+        if let Some(Flight { request: Some(request), replies, .. }) = &self.flight {
+            let silent = members.iter().filter(|member| !replies.heard().contains(*member)).collect();
+            outputs.push(Output::Send(silent, ToMember::Request { membership, request: request.clone() }));
+        }
+    }
+
+    fn gather(&mut self, now: Time) -> Option<Flight> {
+        let (mut tickets, mut operations, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while bytes < CALL_BYTES_FULL
+            && tickets.len() < CALL_OPERATIONS_MAX
+            && let Some((ticket, operation)) = self.waiting.pop_front()
+        {
+            bytes += operation.bytes();
+            tickets.push(ticket);
+            operations.push(operation);
+        }
+        if tickets.is_empty() {
+            return None;
+        }
+        self.number += 1;
+        let introduction = self.credentials.introduction;
+        let call = Call { introduction, number: self.number, repeated_since: None, operations };
+        let (since, replies) = (self.executed, Tally::default());
+        Some(Flight { call, tickets, since, request: None, replies, resend_at: now, pause: RESEND_PAUSE_MIN })
+    }
+
+    pub(super) fn on_reply(
+        &mut self,
+        view: &View,
+        member: ReplicaId,
+        number: u64,
+        outcome: Bytes,
+        outputs: &mut Vec<Output>,
+    ) {
+        let is_believed = |flight: &mut Flight| {
+            flight.call.number == number && view.is_believable(flight.replies.add(member, &outcome))
+        };
+        let Some(Flight { call, tickets, .. }) = self.flight.take_if(is_believed) else { return };
+        let results = match Outcome::decode(outcome) {
+            Ok(Outcome::Results(results)) => results,
+            Ok(Outcome::Forgotten) | Err(_) => vec![Err(Failure::Forgotten); tickets.len()],
+        };
+        let mut rest = tickets.into_iter().zip(call.operations);
+        outputs.extend(results.into_iter().zip(&mut rest).map(|(result, (ticket, _))| Output::Done(ticket, result)));
+        rest.rev().for_each(|unexecuted| self.waiting.push_front(unexecuted));
+    }
+
+    pub(super) fn on_session_ended(&mut self, view: &View, member: ReplicaId, lowest: SessionId) {
+        self.open_sessions.add(member, &lowest);
+        let lowest = view.highest_believable(self.open_sessions.iter()).copied();
+        if let Some(lowest) = lowest.filter(|lowest| *lowest > self.credentials.session) {
+            self.credentials.session = lowest;
+            self.begin_session();
+        }
+    }
+
+    pub(super) fn on_moved(&mut self) {
+        // A number that the old group has demanded may be too high for the new one.
+        self.credentials.session = self.credentials.session.min(SessionId(mod_smart::limits::SESSION_LEAP_MAX));
+        self.begin_session();
+        self.flight.iter_mut().for_each(|flight| flight.replies = Tally::default());
+    }
+
+    /// The request that is under way will not be executed any more, and may have been already.
+    fn begin_session(&mut self) {
+        (self.sequence, self.open_sessions) = (Sequence(0), Tally::default());
+        if let Some(flight) = &mut self.flight {
+            (flight.request, flight.call.repeated_since) = (None, Some(flight.since));
+        }
+    }
+}
+
+const RESEND_PAUSE_MIN: Duration = Duration::from_millis(500);
+const RESEND_PAUSE_MAX: Duration = Duration::from_secs(4);

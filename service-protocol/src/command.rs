@@ -1,0 +1,222 @@
+//! The bodies of ordered requests, and which of them a member may hold.
+//!
+//! A member votes only for requests that [`validate`] accepts. So one correct member has checked whatever is decided,
+//! and execution verifies no signature.
+
+use bytes::Bytes;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{Client, GroupId, Keyring, ReplicaId, Request, Signature, Signer};
+
+use crate::identity::{Caller, Introduction};
+use crate::limits::{CALL_OPERATIONS_MAX, MESSAGE_BYTES_MAX, OPERATION_BYTES_MAX};
+use crate::membership::Membership;
+
+/// What a request asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Operations of a client.
+    Call(Call),
+    /// The clock of a member.
+    Reading(Reading),
+}
+
+/// The operations that a caller sends under one signature. It has one call under way at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// For whom the caller acts.
+    pub introduction: Introduction,
+    /// Counts the calls of this caller, from 1.
+    pub number: u64,
+    /// Set if the call was sent before, in another request: how many calls the service had executed by then at least.
+    pub repeated_since: Option<u64>,
+    /// In the order of their execution.
+    pub operations: Vec<Operation>,
+}
+
+/// One thing that a client has ordered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// For [`crate::service::Service::execute`].
+    Execute(Bytes),
+    /// For [`crate::service::Service::query`].
+    Query(Bytes),
+    /// Replaces the membership.
+    Change(Membership),
+}
+
+/// A member's clock. It has a signature of its own, because members resubmit each other's bodies in their own names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reading {
+    /// Whose clock it is.
+    pub member: ReplicaId,
+    /// Microseconds since 1970.
+    pub micros: u64,
+    /// Fresh random bytes.
+    pub nonce: [u8; 32],
+    signature: Signature,
+}
+
+/// Why no member may hold a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Invalid {
+    /// It is too long, or does not decode.
+    #[error("its body is malformed: {0}")]
+    Malformed(#[from] CodecError),
+    /// The introduction or the reading is forged.
+    #[error("a signature in its body is wrong")]
+    Signature,
+    /// The membership does not admit the client.
+    #[error("its client may not use this service")]
+    NotAdmitted,
+}
+
+/// Checks the body of a request. The verdict depends only on the request and the membership, so all members agree.
+///
+/// `verified` saves the check of an introduction that this caller has shown before.
+///
+/// # Errors
+/// No correct client or member sends this request.
+pub fn validate(
+    request: &Request,
+    membership: &Membership,
+    keyring: &dyn Keyring,
+    verified: &mut Option<(Caller, Introduction)>,
+) -> Result<(), Invalid> {
+    if request.body.is_empty() && matches!(request.id.client, Client::Replica(_)) {
+        return Ok(());
+    }
+    match (Command::decode(request.body.clone())?, request.id.client) {
+        (Command::Call(Call { introduction, .. }), Client::Frontend(caller)) => {
+            let shown = (Caller(caller.0), introduction);
+            if !membership.admits(introduction.client) {
+                return Err(Invalid::NotAdmitted);
+            }
+            if *verified != Some(shown) && !introduction.is_of(shown.0, keyring) {
+                return Err(Invalid::Signature);
+            }
+            *verified = Some(shown);
+            Ok(())
+        }
+        // The host resubmits the bodies of ended sessions. Execution skips such a call: its caller repeats it.
+        (Command::Call(_), Client::Replica(_)) => Ok(()),
+        (Command::Reading(reading), Client::Replica(_)) if reading.is_signed(membership, keyring) => Ok(()),
+        (Command::Reading(_), _) => Err(Invalid::Signature),
+    }
+}
+
+impl Reading {
+    /// Signs with `key`, the long-term key of that member.
+    #[must_use]
+    pub fn sign(group: GroupId, member: ReplicaId, micros: u64, nonce: [u8; 32], key: &dyn Signer) -> Self {
+        Self { member, micros, nonce, signature: key.sign(&Self::preimage(group, micros, nonce)) }
+    }
+
+    fn is_signed(&self, membership: &Membership, keyring: &dyn Keyring) -> bool {
+        let preimage = Self::preimage(membership.view().group(), self.micros, self.nonce);
+        let member = membership.members().get(self.member.index());
+        member.is_some_and(|member| member.key.has_signed(&preimage, &self.signature, keyring))
+    }
+
+    fn preimage(group: GroupId, micros: u64, nonce: [u8; 32]) -> Vec<u8> {
+        [b"replicated service clock 1", &group.0[..], &micros.to_be_bytes(), &nonce].concat()
+    }
+}
+
+impl Operation {
+    /// How many bytes of a call it takes, or a few more.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Execute(bytes) | Self::Query(bytes) => bytes.len() + 8,
+            Self::Change(_) => crate::limits::CALL_BYTES_FULL,
+        }
+    }
+
+    fn write(&self, writer: &mut Writer) {
+        match self {
+            Self::Execute(bytes) | Self::Query(bytes) => {
+                writer.u8(if matches!(self, Self::Execute(_)) { 1 } else { 2 });
+                writer.bytes(bytes);
+            }
+            Self::Change(membership) => {
+                writer.u8(3);
+                membership.write(writer);
+            }
+        }
+    }
+
+    fn read(reader: &mut Reader) -> Result<Self, CodecError> {
+        match reader.u8()? {
+            1 => read_operation(reader).map(Self::Execute),
+            2 => read_operation(reader).map(Self::Query),
+            3 => Membership::read(reader).map(Self::Change),
+            tag => Err(CodecError::Tag(tag)),
+        }
+    }
+}
+
+/// Reads the bytes of an operation or a result.
+pub(crate) fn read_operation(reader: &mut Reader) -> Result<Bytes, CodecError> {
+    let bytes = reader.bytes()?;
+    if bytes.len() > OPERATION_BYTES_MAX { Err(CodecError::Count(bytes.len() as u64)) } else { Ok(bytes) }
+}
+
+impl Call {
+    /// The body of a request for it.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(128 + self.operations.iter().map(Operation::bytes).sum::<usize>());
+        writer.u8(1);
+        self.introduction.write(&mut writer);
+        writer.u64(self.number);
+        writer.bool(self.repeated_since.is_some());
+        self.repeated_since.into_iter().for_each(|since| writer.u64(since));
+        writer.count(self.operations.len());
+        self.operations.iter().for_each(|operation| operation.write(&mut writer));
+        writer.finish()
+    }
+}
+
+impl Reading {
+    /// The body of a request for it.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(128);
+        writer.u8(2);
+        writer.u16(self.member.0);
+        writer.u64(self.micros);
+        writer.raw(&self.nonce);
+        writer.raw(&self.signature.0);
+        writer.finish()
+    }
+}
+
+impl Command {
+    /// Decodes the body of a request.
+    ///
+    /// # Errors
+    /// It is too long, or no command.
+    pub fn decode(body: Bytes) -> Result<Self, CodecError> {
+        if body.len() > MESSAGE_BYTES_MAX {
+            return Err(CodecError::Count(body.len() as u64));
+        }
+        let mut reader = Reader::new(body);
+        let command = match reader.u8()? {
+            1 => Self::Call(Call {
+                introduction: Introduction::read(&mut reader)?,
+                number: reader.u64()?,
+                repeated_since: if reader.bool()? { Some(reader.u64()?) } else { None },
+                operations: reader.list(CALL_OPERATIONS_MAX, 1, Operation::read)?,
+            }),
+            2 => Self::Reading(Reading {
+                member: ReplicaId(reader.u16()?),
+                micros: reader.u64()?,
+                nonce: reader.array()?,
+                signature: Signature(reader.array()?),
+            }),
+            tag => return Err(CodecError::Tag(tag)),
+        };
+        reader.finish()?;
+        Ok(command)
+    }
+}

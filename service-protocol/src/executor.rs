@@ -1,0 +1,161 @@
+//! The replicated state: a service, with the last reply to each caller, the agreed clock and the membership.
+
+mod clock;
+mod image;
+mod replies;
+
+use bytes::Bytes;
+use mod_smart::{Client, InstanceId, Request};
+
+use self::clock::Clock;
+pub use self::image::Image;
+use self::replies::{Replies, Verdict};
+use crate::command::{Call, Command, Operation};
+use crate::identity::{Caller, Peer};
+use crate::limits::{CALL_BYTES_FULL, OPERATION_BYTES_MAX};
+use crate::membership::Membership;
+use crate::message::ToClient;
+use crate::outcome::{Failure, Outcome, result_bytes};
+use crate::service::{At, BadState, Service};
+
+/// Executes decided requests. Equal decisions lead to equal replies and equal images.
+#[derive(Debug)]
+pub(crate) struct Executor<S> {
+    service: S,
+    head: Head,
+}
+
+/// The replicated state apart from the service's own.
+#[derive(Clone, Debug)]
+struct Head {
+    membership: Membership,
+    /// The last executed instance of this membership's group.
+    delivered: InstanceId,
+    /// How many operations the service has executed.
+    position: u64,
+    clock: Clock,
+    replies: Replies,
+}
+
+impl<S: Service> Executor<S> {
+    pub(crate) fn new(service: S, membership: Membership) -> Self {
+        let (clock, replies) = (Clock::default(), Replies::default());
+        Self { service, head: Head { membership, delivered: InstanceId(0), position: 0, clock, replies } }
+    }
+
+    pub(crate) const fn membership(&self) -> &Membership {
+        &self.head.membership
+    }
+
+    pub(crate) const fn delivered(&self) -> InstanceId {
+        self.head.delivered
+    }
+
+    pub(crate) const fn calls(&self) -> u64 {
+        self.head.replies.calls()
+    }
+
+    pub(crate) fn query(&self, operation: Bytes) -> Result<Bytes, Failure> {
+        bounded(self.service.query(operation))
+    }
+
+    /// The reply to this call, if it is the caller's last one.
+    pub(crate) fn reply(&self, peer: Peer, number: u64) -> Option<ToClient> {
+        Some(ToClient::Reply { number, outcome: self.head.replies.outcome(peer, number)? })
+    }
+
+    pub(crate) fn image(&self) -> Image {
+        Image::new(self.head.clone(), self.service.snapshot())
+    }
+
+    pub(crate) fn restore(&mut self, image: Image) -> Result<(), BadState> {
+        let (head, state) = image.into_parts();
+        self.service.restore(state)?;
+        self.head = head;
+        Ok(())
+    }
+
+    /// Executes the requests of the next decision, up to one that changes the membership. The state is then the one
+    /// with which the next membership begins, and the callers of the other requests repeat them there.
+    pub(crate) fn deliver<'a>(
+        &mut self,
+        instance: InstanceId,
+        requests: impl IntoIterator<Item = &'a Request>,
+        mut on_reading: impl FnMut(mod_smart::ReplicaId),
+        replies: &mut Vec<(Peer, ToClient)>,
+    ) {
+        let number = self.membership().number();
+        self.head.delivered = instance;
+        for request in requests {
+            match (Command::decode(request.body.clone()), request.id.client) {
+                (Ok(Command::Call(call)), Client::Frontend(caller)) => {
+                    replies.extend(self.call(Caller(caller.0), call))
+                }
+                (Ok(Command::Reading(reading)), _) => {
+                    self.head.clock.note(self.head.membership.view(), &reading);
+                    on_reading(reading.member);
+                }
+                _ => {}
+            }
+            if self.membership().number() != number {
+                return;
+            }
+        }
+    }
+
+    fn call(&mut self, caller: Caller, call: Call) -> Option<(Peer, ToClient)> {
+        let (peer, number) = (Peer { caller, client: call.introduction.client }, call.number);
+        match self.head.replies.judge(caller, &call) {
+            Verdict::New => {
+                let outcome = Outcome::Results(self.run(peer, call.operations)).encode();
+                self.head.replies.remember(peer, number, Some(outcome));
+            }
+            Verdict::Doubtful => self.head.replies.remember(peer, number, None),
+            Verdict::Executed => {}
+        }
+        Some((peer, self.reply(peer, number)?))
+    }
+
+    /// Executes operations until their results fill a reply, or the membership changes.
+    fn run(&mut self, peer: Peer, operations: Vec<Operation>) -> Vec<Result<Bytes, Failure>> {
+        let (number, mut results, mut bytes) = (self.membership().number(), Vec::with_capacity(operations.len()), 0);
+        for operation in operations {
+            let result = match operation {
+                Operation::Execute(operation) => self.execute(peer, &operation),
+                Operation::Query(operation) => self.query(operation),
+                Operation::Change(next) => self.change(peer, next),
+            };
+            bytes += result_bytes(&result);
+            results.push(result);
+            if bytes >= CALL_BYTES_FULL || self.membership().number() != number {
+                break;
+            }
+        }
+        results
+    }
+
+    fn execute(&mut self, peer: Peer, operation: &[u8]) -> Result<Bytes, Failure> {
+        let Head { membership, position, clock, .. } = &mut self.head;
+        *position += 1;
+        let at = At { peer, position: *position, micros: clock.micros(), seed: clock.seed(), membership };
+        // A copy, so that a service that keeps a part of the operation does not pin the whole request.
+        bounded(self.service.execute(Bytes::copy_from_slice(operation), &at))
+    }
+
+    fn change(&mut self, peer: Peer, next: Membership) -> Result<Bytes, Failure> {
+        if !self.membership().is_administrator(peer.client) {
+            return Err(Failure::NotAdministrator);
+        }
+        if !next.follows(self.membership()) {
+            return Err(Failure::NotNext);
+        }
+        self.head.membership = next;
+        self.head.delivered = InstanceId(0);
+        self.head.clock.forget_members();
+        Ok(Bytes::new())
+    }
+}
+
+fn bounded(result: Bytes) -> Result<Bytes, Failure> {
+    if result.len() <= OPERATION_BYTES_MAX { Ok(result) } else { Err(Failure::ResultTooLarge) }
+}

@@ -1,0 +1,58 @@
+//! The agreed time and the seed of random numbers, from the readings that members order.
+
+use std::collections::BTreeMap;
+
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::quorum::REPLICAS_MAX;
+use mod_smart::{ReplicaId, View};
+use sha2::{Digest as _, Sha256};
+
+use crate::command::Reading;
+
+/// The time is the highest that `f + 1` members have reached. So `f` of them can neither advance it nor hold it back.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clock {
+    micros: u64,
+    seed: [u8; 32],
+    /// The highest reading of each member.
+    readings: BTreeMap<ReplicaId, u64>,
+}
+
+impl Clock {
+    pub(super) const fn micros(&self) -> u64 {
+        self.micros
+    }
+
+    pub(super) const fn seed(&self) -> &[u8; 32] {
+        &self.seed
+    }
+
+    pub(super) fn note(&mut self, view: &View, reading: &Reading) {
+        self.seed = Sha256::new().chain_update(self.seed).chain_update(reading.nonce).finalize().into();
+        // Not the last one: a faulty member can order the old readings of others again.
+        let highest = self.readings.entry(reading.member).or_default();
+        *highest = reading.micros.max(*highest);
+        let reached = view.highest_believable(self.readings.iter().map(|(member, micros)| (*member, *micros)));
+        self.micros = self.micros.max(reached.unwrap_or_default());
+    }
+
+    pub(super) fn forget_members(&mut self) {
+        self.readings.clear();
+    }
+
+    pub(super) fn write(&self, writer: &mut Writer) {
+        writer.u64(self.micros);
+        writer.raw(&self.seed);
+        writer.count(self.readings.len());
+        for (member, micros) in &self.readings {
+            writer.u16(member.0);
+            writer.u64(*micros);
+        }
+    }
+
+    pub(super) fn read(reader: &mut Reader) -> Result<Self, CodecError> {
+        let (micros, seed) = (reader.u64()?, reader.array()?);
+        let readings = reader.list(REPLICAS_MAX, 10, |reader| Ok((ReplicaId(reader.u16()?), reader.u64()?)))?;
+        Ok(Self { micros, seed, readings: readings.into_iter().collect() })
+    }
+}

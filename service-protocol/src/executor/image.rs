@@ -1,0 +1,124 @@
+//! The replicated state as bytes, for checkpoints and for the next membership.
+//!
+//! ```text
+//! format u32 | length of the head u32 | head, with the length of each page | the pages of the service
+//! ```
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use mod_smart::InstanceId;
+use mod_smart::checkpoint::{Chunking, Snapshot};
+use mod_smart::codec::{CodecError, Reader, Writer};
+
+use super::Head;
+use super::clock::Clock;
+use super::replies::Replies;
+use crate::membership::Membership;
+use crate::service::{BadState, State};
+
+/// The whole replicated state at one point of the order. It shares the memory of the service's pages.
+#[derive(Clone, Debug)]
+pub struct Image {
+    head: Head,
+    state: State,
+}
+
+impl Image {
+    pub(super) const fn new(head: Head, state: State) -> Self {
+        Self { head, state }
+    }
+
+    pub(super) fn into_parts(self) -> (Head, State) {
+        (self.head, self.state)
+    }
+
+    /// The membership that goes on from it.
+    #[must_use]
+    pub const fn membership(&self) -> &Membership {
+        &self.head.membership
+    }
+
+    /// The last instance of that membership's group that it includes.
+    #[must_use]
+    pub const fn delivered(&self) -> InstanceId {
+        self.head.delivered
+    }
+
+    /// Its bytes, with each page as a piece.
+    #[must_use]
+    pub fn encode(&self) -> Snapshot {
+        let Head { membership, delivered, position, clock, replies } = &self.head;
+        let mut head = Writer::with_capacity(4096);
+        membership.write(&mut head);
+        head.u64(delivered.0);
+        head.u64(*position);
+        clock.write(&mut head);
+        replies.write(&mut head);
+        head.count(self.state.pages().len());
+        self.state.pages().iter().for_each(|page| head.u64(page.len() as u64));
+        let mut first = Writer::with_capacity(8);
+        first.u32(FORMAT);
+        first.bytes(&head.finish());
+        let pieces = std::iter::once(first.finish()).chain(self.state.pages().iter().cloned()).collect();
+        Snapshot { pieces, chunking: Chunking::ByPiece }
+    }
+
+    /// Decodes the concatenation of these pieces. A page is copied only if it spans several.
+    ///
+    /// # Errors
+    /// They are no image, or one of a later release.
+    pub fn decode(pieces: Vec<Bytes>) -> Result<Self, BadState> {
+        let mut rest = Pieces { bytes: pieces.iter().map(Bytes::len).sum(), pieces: pieces.into() };
+        let mut start = Reader::new(rest.take(8)?);
+        let format = start.u32()?;
+        if format != FORMAT {
+            return Err(BadState::new(format!("the state has format {format}, and this release reads {FORMAT}")));
+        }
+        let mut reader = Reader::new(rest.take(start.u32()?.into())?);
+        let head = Head {
+            membership: Membership::read(&mut reader)?,
+            delivered: InstanceId(reader.u64()?),
+            position: reader.u64()?,
+            clock: Clock::read(&mut reader)?,
+            replies: Replies::read(&mut reader)?,
+        };
+        let pages = reader.list(usize::MAX, 8, |reader| rest.take(reader.u64()?))?;
+        reader.finish()?;
+        if rest.bytes > 0 {
+            return Err(CodecError::Trailing(rest.bytes).into());
+        }
+        Ok(Self { head, state: State::from_pages(pages) })
+    }
+}
+
+/// Bytes in pieces, which are taken from the front.
+struct Pieces {
+    pieces: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+impl Pieces {
+    fn take(&mut self, length: u64) -> Result<Bytes, CodecError> {
+        let length =
+            usize::try_from(length).ok().filter(|length| *length <= self.bytes).ok_or(CodecError::Truncated)?;
+        self.bytes -= length;
+        let mut joined = BytesMut::new();
+        while joined.len() < length
+            && let Some(mut piece) = self.pieces.pop_front()
+        {
+            let part = piece.split_to(piece.len().min(length - joined.len()));
+            if !piece.is_empty() {
+                self.pieces.push_front(piece);
+            }
+            if part.len() == length {
+                return Ok(part);
+            }
+            joined.reserve(length - joined.len());
+            joined.extend_from_slice(&part);
+        }
+        Ok(joined.freeze())
+    }
+}
+
+const FORMAT: u32 = 1;

@@ -1,0 +1,31 @@
+//! Every bound of the protocol between clients and members.
+
+/// Most bytes of an operation, and of its result.
+pub const OPERATION_BYTES_MAX: usize = 16 << 20;
+
+/// Most operations in one call.
+pub const CALL_OPERATIONS_MAX: usize = 4096;
+
+/// A call takes no further operation once it has this many bytes. Its execution pauses at as many bytes of results.
+pub const CALL_BYTES_FULL: usize = 1 << 20;
+
+/// Most bytes of a message: a full call or reply, one more operation or result, and their framing.
+pub const MESSAGE_BYTES_MAX: usize = CALL_BYTES_FULL + OPERATION_BYTES_MAX + (64 << 10);
+
+/// Most callers whose last call is remembered. Another one evicts the caller that has been silent longest.
+pub const CALLERS_MAX: usize = 16 << 10;
+
+/// Most bytes of remembered results. The oldest are forgotten first.
+pub const REMEMBERED_BYTES_MAX: usize = 64 << 20;
+
+/// Most bytes of the queries that wait at a member for a decision.
+pub const WAITING_QUERIES_BYTES_MAX: usize = 32 << 20;
+
+/// Most administrators, and most named clients, of a membership.
+pub const KEYS_MAX: usize = 4096;
+
+/// Most bytes of a service's name, and of a member's address.
+pub const NAME_BYTES_MAX: usize = 300;
+
+/// How many memberships a node remembers, to lead clients from an old one to the newest.
+pub const MEMBERSHIPS_KEPT_MAX: usize = 64;

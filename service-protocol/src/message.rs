@@ -1,0 +1,214 @@
+//! The messages between a client and a member. Their link is authenticated, so only requests are signed.
+
+use bytes::Bytes;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::limits::STATE_CHUNKS_MAX;
+use mod_smart::{Digest, Manifest, SessionId};
+
+use crate::command::read_operation;
+use crate::identity::Caller;
+use crate::membership::Membership;
+
+/// A message of a client, or of a node that acts as one. A `membership` is the number that the sender goes by.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the variants explain their fields")]
+pub enum ToMember {
+    /// Begins a connection.
+    Hello { caller: Caller },
+    /// Asks for a [`Status`], and for the reply to the call with the number `awaited` if it was executed.
+    Ping { membership: u64, awaited: Option<u64> },
+    /// A sealed request with a [`crate::command::Call`].
+    Request { membership: u64, request: Bytes },
+    /// A read that is not ordered.
+    Query { membership: u64, id: u64, operation: Bytes },
+    /// A question for this member alone.
+    Ask { id: u64, question: Bytes },
+    /// Asks for the manifest of the state with which a membership begins.
+    FetchManifest { membership: u64 },
+    /// Asks for a chunk of that state.
+    FetchChunk { membership: u64, index: u32 },
+}
+
+/// A message of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the variants explain their fields")]
+pub enum ToClient {
+    /// Answers a ping, and comes by itself when it changes.
+    Status(Status),
+    /// The encoded [`crate::outcome::Outcome`] of a call.
+    Reply { number: u64, outcome: Bytes },
+    /// The caller's session has ended in this membership, and the next must have at least the number `lowest`.
+    SessionEnded { membership: u64, lowest: SessionId },
+    /// Answers a query or a question. Without a `result` the member declines.
+    Answer { id: u64, result: Option<Bytes> },
+    /// The manifest that was asked for, if the member has it.
+    Manifest(Option<Manifest>),
+    /// The chunk that was asked for, if the member has it.
+    Chunk(Option<Bytes>),
+}
+
+/// What a member says of the membership that a client has named.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The number of that membership.
+    pub membership: u64,
+    /// Whether this member takes requests and queries under it.
+    pub is_serving: bool,
+    /// How many calls it has executed.
+    pub calls: u64,
+    /// The membership that has replaced it.
+    pub next: Option<Membership>,
+}
+
+impl ToMember {
+    /// Its bytes.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(64);
+        let mut begin = |tag, number: &u64| {
+            writer.u8(tag);
+            writer.u64(*number);
+        };
+        match self {
+            Self::Hello { caller } => {
+                begin(1, &VERSION);
+                writer.raw(&caller.0);
+            }
+            Self::Ping { membership, awaited } => {
+                begin(2, membership);
+                write_option(&mut writer, awaited.as_ref(), |number, writer| writer.u64(*number));
+            }
+            Self::Request { membership, request } => {
+                begin(3, membership);
+                writer.bytes(request);
+            }
+            Self::Query { membership, id, operation } => {
+                begin(4, membership);
+                writer.u64(*id);
+                writer.bytes(operation);
+            }
+            Self::Ask { id, question } => {
+                begin(5, id);
+                writer.bytes(question);
+            }
+            Self::FetchManifest { membership } => begin(6, membership),
+            Self::FetchChunk { membership, index } => {
+                begin(7, membership);
+                writer.u32(*index);
+            }
+        }
+        writer.finish()
+    }
+
+    /// Decodes it.
+    ///
+    /// # Errors
+    /// The bytes are no such message, or of another version of the protocol.
+    pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        let reader = &mut Reader::new(bytes);
+        let message = match (reader.u8()?, reader.u64()?) {
+            (1, VERSION) => Self::Hello { caller: Caller(reader.array()?) },
+            (2, membership) => Self::Ping { membership, awaited: read_option(reader, Reader::u64)? },
+            (3, membership) => Self::Request { membership, request: reader.bytes()? },
+            (4, membership) => Self::Query { membership, id: reader.u64()?, operation: read_operation(reader)? },
+            (5, id) => Self::Ask { id, question: read_operation(reader)? },
+            (6, membership) => Self::FetchManifest { membership },
+            (7, membership) => Self::FetchChunk { membership, index: reader.u32()? },
+            (tag, _) => return Err(CodecError::Tag(tag)),
+        };
+        finish(reader, message)
+    }
+}
+
+impl ToClient {
+    /// Its bytes.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(64);
+        let bytes = |bytes: &Bytes, writer: &mut Writer| writer.bytes(bytes);
+        match self {
+            Self::Status(Status { membership, is_serving, calls, next }) => {
+                writer.u8(1);
+                writer.u64(*membership);
+                writer.bool(*is_serving);
+                writer.u64(*calls);
+                write_option(&mut writer, next.as_ref(), Membership::write);
+            }
+            Self::Reply { number, outcome } => {
+                writer.u8(2);
+                writer.u64(*number);
+                writer.bytes(outcome);
+            }
+            Self::SessionEnded { membership, lowest } => {
+                writer.u8(3);
+                writer.u64(*membership);
+                writer.u64(lowest.0);
+            }
+            Self::Answer { id, result } => {
+                writer.u8(4);
+                writer.u64(*id);
+                write_option(&mut writer, result.as_ref(), bytes);
+            }
+            Self::Manifest(manifest) => {
+                writer.u8(5);
+                write_option(&mut writer, manifest.as_ref(), |manifest, writer| {
+                    writer.u64(manifest.bytes());
+                    writer.count(manifest.chunks());
+                    manifest.digests().iter().for_each(|digest| writer.raw(&digest.0));
+                });
+            }
+            Self::Chunk(chunk) => {
+                writer.u8(6);
+                write_option(&mut writer, chunk.as_ref(), bytes);
+            }
+        }
+        writer.finish()
+    }
+
+    /// Decodes it.
+    ///
+    /// # Errors
+    /// The bytes are no such message.
+    pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        let reader = &mut Reader::new(bytes);
+        let manifest = |reader: &mut Reader| {
+            Manifest::new(reader.u64()?, reader.list(STATE_CHUNKS_MAX, 32, |reader| reader.array().map(Digest))?)
+        };
+        let message = match reader.u8()? {
+            1 => Self::Status(Status {
+                membership: reader.u64()?,
+                is_serving: reader.bool()?,
+                calls: reader.u64()?,
+                next: read_option(reader, Membership::read)?,
+            }),
+            2 => Self::Reply { number: reader.u64()?, outcome: reader.bytes()? },
+            3 => Self::SessionEnded { membership: reader.u64()?, lowest: SessionId(reader.u64()?) },
+            4 => Self::Answer { id: reader.u64()?, result: read_option(reader, read_operation)? },
+            5 => Self::Manifest(read_option(reader, manifest)?),
+            6 => Self::Chunk(read_option(reader, Reader::bytes)?),
+            tag => return Err(CodecError::Tag(tag)),
+        };
+        finish(reader, message)
+    }
+}
+
+fn write_option<T>(writer: &mut Writer, value: Option<&T>, write: impl FnOnce(&T, &mut Writer)) {
+    writer.bool(value.is_some());
+    if let Some(value) = value {
+        write(value, writer);
+    }
+}
+
+fn read_option<T>(
+    reader: &mut Reader,
+    read: impl FnOnce(&mut Reader) -> Result<T, CodecError>,
+) -> Result<Option<T>, CodecError> {
+    if reader.bool()? { read(reader).map(Some) } else { Ok(None) }
+}
+
+fn finish<T>(reader: &Reader, message: T) -> Result<T, CodecError> {
+    if reader.left() == 0 { Ok(message) } else { Err(CodecError::Trailing(reader.left())) }
+}
+
+/// The version of these messages, which a [`ToMember::Hello`] names.
+const VERSION: u64 = 1;

@@ -1,0 +1,87 @@
+//! What became of a call and of each of its operations.
+
+use bytes::Bytes;
+use mod_smart::codec::{CodecError, Reader, Writer};
+
+use crate::command::read_operation;
+use crate::limits::{CALL_OPERATIONS_MAX, OPERATION_BYTES_MAX};
+
+/// What the members answer to a call. Clients compare its bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The results of its first operations. The others were not executed, and go into the next call.
+    Results(Vec<Result<Bytes, Failure>>),
+    /// It may have been executed, in whole or in part, and the members no longer know how.
+    Forgotten,
+}
+
+/// Why an operation has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Failure {
+    /// It was not sent.
+    #[error("an operation has at most {OPERATION_BYTES_MAX} bytes")]
+    OperationTooLarge,
+    /// It was executed.
+    #[error(
+        "the operation was executed, and its result has more than the {OPERATION_BYTES_MAX} bytes that can be sent"
+    )]
+    ResultTooLarge,
+    /// It was not sent.
+    #[error("the membership does not name this key as a client")]
+    NotAdmitted,
+    /// The membership stays as it is.
+    #[error("the membership does not name this key as an administrator")]
+    NotAdministrator,
+    /// The membership stays as it is.
+    #[error("the new membership does not follow the present one: somebody else has changed it, or it has another name")]
+    NotNext,
+    /// It was executed once or not at all. This takes a long interruption in which many other clients were served.
+    #[error("the members no longer know whether the operation was executed, or with which result")]
+    Forgotten,
+}
+
+/// The failures that members report, by their tag from 1.
+const REPORTED: [Failure; 3] = [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext];
+
+impl Outcome {
+    /// Its bytes, which are none for [`Self::Forgotten`].
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let Self::Results(results) = self else { return Bytes::new() };
+        let mut writer = Writer::with_capacity(4 + results.iter().map(result_bytes).sum::<usize>());
+        writer.count(results.len());
+        for result in results {
+            match result {
+                Ok(bytes) => {
+                    writer.u8(0);
+                    writer.bytes(bytes);
+                }
+                Err(failure) => writer.u8((1..).zip(REPORTED).find(|(_, it)| it == failure).map_or(u8::MAX, |it| it.0)),
+            }
+        }
+        writer.finish()
+    }
+
+    /// Decodes it.
+    ///
+    /// # Errors
+    /// The bytes are no outcome.
+    pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        if bytes.is_empty() {
+            return Ok(Self::Forgotten);
+        }
+        let mut reader = Reader::new(bytes);
+        let results = reader.list(CALL_OPERATIONS_MAX, 1, |reader| match reader.u8()? {
+            0 => read_operation(reader).map(Ok),
+            tag => REPORTED.get(usize::from(tag) - 1).map(|failure| Err(*failure)).ok_or(CodecError::Tag(tag)),
+        })?;
+        reader.finish()?;
+        Ok(Self::Results(results))
+    }
+}
+
+/// How many bytes of an outcome a result takes at most.
+pub(crate) fn result_bytes(result: &Result<Bytes, Failure>) -> usize {
+    5 + result.as_ref().map_or(0, Bytes::len)
+}

@@ -1,0 +1,190 @@
+//! One member's side of the protocol: it executes decisions, and answers queries without ordering them.
+//!
+//! A query waits until this member has executed every instance in which it has sent an ACCEPT. A decision takes the
+//! ACCEPTs of a quorum, and a client takes the equal answers of a quorum. The two share a correct member, so the answer
+//! reflects all that was decided before the query began. That is why an ordered call needs only `f + 1` equal replies.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use mod_smart::{InstanceId, Request, Voters};
+
+use crate::executor::{Executor, Image};
+use crate::identity::Peer;
+use crate::limits::WAITING_QUERIES_BYTES_MAX;
+use crate::membership::Membership;
+use crate::message::ToClient;
+use crate::service::{BadState, Service};
+
+/// A member's service. It outlives memberships, so each input names the one that it belongs to by its number.
+#[derive(Debug)]
+pub struct Server<S> {
+    executor: Executor<S>,
+    /// Whether the service was restored since the process started.
+    is_restored: bool,
+    /// Set once the replica has recovered: it has sent no ACCEPT beyond this instance in an earlier run.
+    accepted_before: Option<InstanceId>,
+    /// The members whose clocks were ordered since then.
+    clocks: Voters,
+    waiting: VecDeque<(InstanceId, Query)>,
+    waiting_bytes: usize,
+}
+
+/// A read that is not ordered.
+#[derive(Debug)]
+pub struct Query {
+    /// Who asks.
+    pub peer: Peer,
+    /// The number of the membership whose quorum the client counts.
+    pub membership: u64,
+    /// The client's name for it.
+    pub id: u64,
+    /// For [`Service::query`].
+    pub operation: Bytes,
+}
+
+/// Messages for clients.
+pub type Messages = Vec<(Peer, ToClient)>;
+
+impl<S: Service> Server<S> {
+    /// A server that has yet to be [restored](Self::restore).
+    #[must_use]
+    pub fn new(service: S, membership: Membership) -> Self {
+        Self {
+            executor: Executor::new(service, membership),
+            is_restored: false,
+            accepted_before: None,
+            clocks: Voters::NONE,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+        }
+    }
+
+    /// The membership that its state has reached.
+    #[must_use]
+    pub const fn membership(&self) -> &Membership {
+        self.executor.membership()
+    }
+
+    /// How many calls its state includes.
+    #[must_use]
+    pub const fn calls(&self) -> u64 {
+        self.executor.calls()
+    }
+
+    /// The whole state. That of a new server begins the first membership, and that after a change the next.
+    #[must_use]
+    pub fn image(&self) -> Image {
+        self.executor.image()
+    }
+
+    /// Whether its state is one of this membership. Otherwise that group's decisions are skipped, and it must take no
+    /// checkpoint.
+    #[must_use]
+    pub fn is_in(&self, membership: u64) -> bool {
+        self.is_restored && self.membership().number() == membership
+    }
+
+    /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.membership().view().is_believable(self.clocks)
+    }
+
+    /// Goes on from an image, unless that is of an earlier membership.
+    ///
+    /// # Errors
+    /// The service cannot read it.
+    pub fn restore(&mut self, image: Image, messages: &mut Messages) -> Result<(), BadState> {
+        let (here, there) = (self.membership().number(), image.membership().number());
+        let is_same = here == there && self.executor.delivered() == image.delivered();
+        if self.is_restored && (there < here || is_same) {
+            return Ok(());
+        }
+        self.executor.restore(image)?;
+        self.is_restored = true;
+        self.advance(here, messages);
+        Ok(())
+    }
+
+    /// The replica of this membership has delivered what its journal holds, and begins to vote.
+    pub fn on_recovered(&mut self, membership: u64) {
+        if self.is_in(membership) {
+            let window = self.membership().limits().instances_open_max;
+            self.accepted_before = Some(InstanceId(self.executor.delivered().0 + window));
+        }
+    }
+
+    /// Executes the requests of the next decision. Returns whether they have changed the membership.
+    pub fn deliver<'a>(
+        &mut self,
+        membership: u64,
+        instance: InstanceId,
+        requests: impl IntoIterator<Item = &'a Request>,
+        messages: &mut Messages,
+    ) -> bool {
+        if !self.is_in(membership) {
+            return false;
+        }
+        let on_reading = |member| {
+            if self.accepted_before.is_some() {
+                self.clocks.insert(member);
+            }
+        };
+        self.executor.deliver(instance, requests, on_reading, messages);
+        self.advance(membership, messages);
+        !self.is_in(membership)
+    }
+
+    /// The reply to a call, if it was executed and is its caller's last.
+    #[must_use]
+    pub fn reply(&self, peer: Peer, number: u64) -> Option<ToClient> {
+        self.executor.reply(peer, number)
+    }
+
+    /// Answers a query, now or after a later decision.
+    ///
+    /// `accepted` is the highest instance in which the replica of that membership had sent an ACCEPT in this run when
+    /// the query arrived. It is `None` if the replica does not run, or has lost its votes with its disk.
+    pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut Messages) {
+        let may_ask = self.is_in(query.membership) && self.membership().admits(query.peer.client);
+        let has_room = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
+        match accepted.zip(self.accepted_before).map(|(accepted, before)| accepted.max(before)) {
+            Some(awaited) if may_ask && awaited <= self.executor.delivered() => messages.push(self.answer(query)),
+            Some(awaited) if may_ask && has_room => {
+                self.waiting_bytes += query.bytes();
+                self.waiting.push_back((awaited, query));
+            }
+            _ => messages.push(query.answer(None)),
+        }
+    }
+
+    /// Answers the queries whose wait is over, after the state has moved on from one of this membership.
+    fn advance(&mut self, membership: u64, messages: &mut Messages) {
+        let has_changed = !self.is_in(membership);
+        if has_changed {
+            (self.accepted_before, self.clocks) = (None, Voters::NONE);
+        }
+        while self.waiting.front().is_some_and(|(awaited, _)| has_changed || *awaited <= self.executor.delivered())
+            && let Some((_, query)) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= query.bytes();
+            messages.push(if has_changed { query.answer(None) } else { self.answer(query) });
+        }
+    }
+
+    fn answer(&self, query: Query) -> (Peer, ToClient) {
+        query.answer(self.executor.query(query.operation.clone()).ok())
+    }
+}
+
+impl Query {
+    /// What it takes in memory, roughly.
+    fn bytes(&self) -> usize {
+        self.operation.len() + 256
+    }
+
+    fn answer(&self, result: Option<Bytes>) -> (Peer, ToClient) {
+        (self.peer, ToClient::Answer { id: self.id, result })
+    }
+}

@@ -1,0 +1,133 @@
+//! How nodes and clients learn of the next membership, and of the state with which it begins.
+//!
+//! A group of the consensus never changes its members. A change ends the group's work, and a new group goes on from
+//! the state at that point: its *founding state*. Whoever has not executed the change believes what `f + 1` members of
+//! the old group say.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{Manifest, ReplicaId, Voters};
+
+use crate::identity::PublicKey;
+use crate::limits::MEMBERSHIPS_KEPT_MAX;
+use crate::membership::Membership;
+use crate::message::Status;
+use crate::tally::Tally;
+
+/// The last memberships of a service, oldest first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lineage {
+    earlier: VecDeque<Membership>,
+    newest: Membership,
+}
+
+impl Lineage {
+    /// One that begins with this membership.
+    #[must_use]
+    pub const fn new(newest: Membership) -> Self {
+        Self { earlier: VecDeque::new(), newest }
+    }
+
+    /// The newest membership that is known.
+    #[must_use]
+    pub const fn newest(&self) -> &Membership {
+        &self.newest
+    }
+
+    /// The membership with this number, if it is kept.
+    #[must_use]
+    pub fn get(&self, number: u64) -> Option<&Membership> {
+        self.earlier.iter().chain([&self.newest]).find(|membership| membership.number() == number)
+    }
+
+    /// The membership before the newest, if it is known.
+    #[must_use]
+    pub fn previous(&self) -> Option<&Membership> {
+        self.earlier.back()
+    }
+
+    /// Appends a membership if it follows the newest. Returns whether it does.
+    pub fn extend(&mut self, next: &Membership) -> bool {
+        let follows = next.follows(&self.newest);
+        if follows {
+            self.earlier.push_back(std::mem::replace(&mut self.newest, next.clone()));
+            self.earlier.drain(..(self.earlier.len() + 1).saturating_sub(MEMBERSHIPS_KEPT_MAX));
+        }
+        follows
+    }
+
+    /// What a node says to a client that goes by `membership`. `serving` is the one under which it serves, if any.
+    #[must_use]
+    pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64) -> Status {
+        let next = membership.checked_add(1).and_then(|next| self.get(next)).cloned();
+        Status { membership, is_serving: serving == Some(membership) && next.is_none(), calls, next }
+    }
+
+    /// The manifest of the newest membership's founding state, if enough members of it or of the one before name it.
+    #[must_use]
+    pub fn believed_manifest<'a>(&self, claims: &'a [(PublicKey, Manifest)]) -> Option<&'a Manifest> {
+        claims.iter().map(|(_, manifest)| manifest).find(|manifest| {
+            self.previous().into_iter().chain([&self.newest]).any(|membership| {
+                let equal = claims.iter().filter(|(_, claimed)| claimed == *manifest);
+                membership.view().is_believable(equal.filter_map(|(key, _)| membership.replica_of(*key)).collect())
+            })
+        })
+    }
+
+    /// Its bytes.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(4096);
+        writer.count(self.earlier.len());
+        self.earlier.iter().chain([&self.newest]).for_each(|membership| membership.write(&mut writer));
+        writer.finish()
+    }
+
+    /// Decodes it.
+    ///
+    /// # Errors
+    /// The bytes are no lineage.
+    pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(bytes);
+        let earlier = reader.list(MEMBERSHIPS_KEPT_MAX, 1, Membership::read)?.into();
+        let newest = Membership::read(&mut reader)?;
+        reader.finish()?;
+        Ok(Self { earlier, newest })
+    }
+}
+
+/// What the members of one membership say has replaced it.
+#[derive(Debug)]
+pub struct Successor {
+    of: Membership,
+    claims: Tally<Membership>,
+}
+
+impl Successor {
+    /// Nobody has said anything yet.
+    #[must_use]
+    pub fn of(membership: Membership) -> Self {
+        Self { of: membership, claims: Tally::default() }
+    }
+
+    /// Notes the status of a member. Returns the next membership once it can be believed.
+    pub fn on_status(&mut self, member: ReplicaId, status: &Status) -> Option<Membership> {
+        let next = status.next.as_ref().filter(|next| next.follows(&self.of))?;
+        self.of.view().is_believable(self.claims.add(member, next)).then(|| next.clone())
+    }
+
+    /// Whether so many members know their successor that `f + 1` correct ones do. Until then the old group keeps
+    /// running, so that those that lag can still decide the change.
+    #[must_use]
+    pub fn is_widely_known(&self) -> bool {
+        self.of.view().is_all_correct(self.claims.heard())
+    }
+}
+
+/// Whether a membership could begin with these of its members. A change to one that cannot stops the service.
+#[must_use]
+pub fn can_begin(membership: &Membership, running: Voters) -> bool {
+    membership.view().is_founding_quorum(running)
+}

@@ -1,0 +1,35 @@
+//! Collects what the members say about one thing.
+
+use std::collections::BTreeMap;
+
+use mod_smart::{ReplicaId, Voters};
+
+/// The last word of each member. [`mod_smart::View`] says whether those that agree are enough.
+#[derive(Debug)]
+pub(crate) struct Tally<T>(BTreeMap<ReplicaId, T>);
+
+impl<T> Default for Tally<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T: Clone + PartialEq> Tally<T> {
+    /// Notes what a member says, and returns all that say the same.
+    pub(crate) fn add(&mut self, member: ReplicaId, value: &T) -> Voters {
+        self.0.insert(member, value.clone());
+        self.saying(value)
+    }
+
+    pub(crate) fn saying(&self, value: &T) -> Voters {
+        self.iter().filter(|(_, said)| *said == value).map(|(member, _)| member).collect()
+    }
+
+    pub(crate) fn heard(&self) -> Voters {
+        self.0.keys().copied().collect()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ReplicaId, &T)> {
+        self.0.iter().map(|(member, value)| (*member, value))
+    }
+}

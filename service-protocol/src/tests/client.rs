@@ -1,0 +1,101 @@
+//! What a client believes, and when it asks again.
+
+use bytes::Bytes;
+use mod_smart::{ReplicaId, Request, Sealed, SessionId, Time};
+
+use super::{Key, USER, membership, text};
+use crate::client::{Client, Credentials, Output};
+use crate::command::{Call, Command, Operation};
+use crate::identity::Caller;
+use crate::membership::Membership;
+use crate::message::{Status, ToClient, ToMember};
+use crate::outcome::Outcome;
+
+fn connected() -> Client {
+    let caller = Caller([9; 32]);
+    let credentials =
+        Credentials { caller, key: Box::new(Key(9)), introduction: USER.introduce(caller), session: SessionId(5) };
+    let mut client = Client::new(membership(), credentials);
+    hear(&mut client, &[0, 1, 2, 3], &status(0, None));
+    client
+}
+
+fn status(membership: u64, next: Option<Membership>) -> ToClient {
+    ToClient::Status(Status { membership, is_serving: next.is_none(), calls: 7, next })
+}
+
+fn hear(client: &mut Client, members: &[u16], message: &ToClient) -> Vec<Output> {
+    let message = ToClient::decode(message.encode()).unwrap();
+    members.iter().for_each(|member| client.on_message(Time(0), ReplicaId(*member), message.clone()));
+    client.poll(Time(0))
+}
+
+fn reply(number: u64, results: &[&'static str]) -> ToClient {
+    ToClient::Reply { number, outcome: Outcome::Results(results.iter().map(|it| Ok(text(it))).collect()).encode() }
+}
+
+fn answer(result: &'static str) -> ToClient {
+    ToClient::Answer { id: 1, result: Some(text(result)) }
+}
+
+/// The session and the call of the last request.
+fn sent(outputs: &[Output]) -> Option<(u64, Call)> {
+    let Some(Output::Send(_, ToMember::Request { request, .. })) = outputs.last() else { return None };
+    let Request { id, body } = Sealed::<Request>::trusted(request.clone()).unwrap().value().clone();
+    let Ok(Command::Call(call)) = Command::decode(body) else { return None };
+    Some((id.session.0, call))
+}
+
+fn execute(operation: &'static str) -> Operation {
+    Operation::Execute(Bytes::from_static(operation.as_bytes()))
+}
+
+#[test]
+fn a_result_takes_two_equal_replies_and_what_was_not_executed_goes_first_in_the_next_call() {
+    let mut client = connected();
+    client.invoke(1, execute("a"));
+    client.invoke(2, execute("b"));
+    assert_eq!(sent(&client.poll(Time(0))).unwrap().1.operations.len(), 2);
+    client.invoke(3, execute("c"));
+    assert_eq!(hear(&mut client, &[0, 0], &reply(1, &["lie"])), []);
+    assert_eq!(hear(&mut client, &[1], &reply(1, &["true"])), []);
+    let outputs = hear(&mut client, &[2], &reply(1, &["true"]));
+    assert_eq!(outputs[0], Output::Done(1, Ok(text("true"))));
+    assert_eq!(sent(&outputs).unwrap().1.operations, [execute("b"), execute("c")]);
+}
+
+#[test]
+fn a_query_takes_a_quorum_and_is_ordered_as_soon_as_there_can_be_none() {
+    let mut client = connected();
+    client.query(Time(0), 1, text("q"));
+    client.poll(Time(0));
+    assert_eq!(hear(&mut client, &[0], &answer("lie")), []);
+    assert_eq!(hear(&mut client, &[1, 2], &answer("true")), [], "the fourth may still come");
+    assert_eq!(hear(&mut client, &[3], &answer("true")), [Output::Done(1, Ok(text("true")))]);
+
+    for (last, at) in [(Some(answer("old")), 0), (None, 2_000_000)] {
+        let mut client = connected();
+        client.query(Time(0), 1, text("q"));
+        hear(&mut client, &[0], &answer("old"));
+        hear(&mut client, &[1, 2], &answer("new"));
+        last.into_iter().for_each(|last| client.on_message(Time(0), ReplicaId(3), last));
+        assert_eq!(client.deadline(), Time(at));
+        assert_eq!(sent(&client.poll(Time(at))).unwrap().1.operations, [Operation::Query(text("q"))]);
+    }
+}
+
+#[test]
+fn one_member_can_neither_end_a_session_nor_lead_the_client_away_and_a_repeated_call_says_so() {
+    let (mut client, next) = (connected(), membership().next().build().unwrap());
+    client.invoke(1, execute("a"));
+    assert_eq!(sent(&client.poll(Time(0))).map(|(session, call)| (session, call.repeated_since)), Some((5, None)));
+    let ended = |lowest| ToClient::SessionEnded { membership: 0, lowest: SessionId(lowest) };
+    assert_eq!(hear(&mut client, &[0], &ended(u64::MAX)), []);
+    let (session, call) = sent(&hear(&mut client, &[1], &ended(8))).unwrap();
+    assert_eq!((session, call.number, call.repeated_since), (8, 1, Some(7)));
+
+    assert_eq!(hear(&mut client, &[0], &status(0, Some(next.next().build().unwrap()))), []);
+    assert_eq!(hear(&mut client, &[1], &status(0, Some(next.clone()))), []);
+    assert_eq!(hear(&mut client, &[2], &status(0, Some(next.clone())))[0], Output::Moved(next));
+    assert_eq!(sent(&hear(&mut client, &[0], &status(1, None))).unwrap().1, call);
+}

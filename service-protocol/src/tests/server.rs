@@ -1,0 +1,227 @@
+//! What a member executes, remembers and answers.
+
+use bytes::Bytes;
+use mod_smart::{Client, FrontendId, InstanceId, ReplicaId, Request, RequestId, Sequence, SessionId};
+
+use super::{ADMINISTRATOR, Key, Keys, USER, membership, text};
+use crate::command::{Call, Command, Invalid, Operation, Reading, validate};
+use crate::executor::Image;
+use crate::identity::{Caller, Peer};
+use crate::limits::{CALLERS_MAX, OPERATION_BYTES_MAX};
+use crate::message::{ToClient, ToMember};
+use crate::outcome::{Failure, Outcome};
+use crate::server::{Messages, Query, Server};
+use crate::service::{At, BadState, Service, State};
+
+/// Keeps its operations as pages, and answers with their number.
+#[derive(Default)]
+struct Log(Vec<Bytes>);
+
+impl Service for Log {
+    fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes {
+        self.0.push(operation.clone());
+        match &operation[..] {
+            b"time" => at.micros.to_string().into(),
+            b"full" => vec![0; OPERATION_BYTES_MAX].into(),
+            b"excess" => vec![0; OPERATION_BYTES_MAX + 1].into(),
+            _ => self.query(operation),
+        }
+    }
+
+    fn query(&self, _: Bytes) -> Bytes {
+        self.0.len().to_string().into()
+    }
+
+    fn snapshot(&self) -> State {
+        State::from_pages(self.0.clone())
+    }
+
+    fn restore(&mut self, state: State) -> Result<(), BadState> {
+        self.0 = state.into_pages();
+        Ok(())
+    }
+}
+
+struct Member(Server<Log>);
+
+impl Member {
+    fn new() -> Self {
+        Self::from(Server::new(Log::default(), membership()).image())
+    }
+
+    fn from(image: Image) -> Self {
+        let mut server = Server::new(Log::default(), membership());
+        server.restore(image, &mut Vec::new()).unwrap();
+        server.on_recovered(server.membership().number());
+        Self(server)
+    }
+
+    fn deliver(&mut self, instance: u64, requests: &[Request]) -> Messages {
+        let mut messages = Vec::new();
+        self.0.deliver(self.0.membership().number(), InstanceId(instance), requests, &mut messages);
+        messages
+    }
+
+    fn execute(&mut self, request: Request) -> Outcome {
+        let [(_, ToClient::Reply { outcome, .. })] = &self.deliver(1, &[request])[..] else { panic!("one reply") };
+        Outcome::decode(outcome.clone()).unwrap()
+    }
+
+    fn query(&mut self, accepted: Option<u64>) -> Vec<Option<Bytes>> {
+        let (peer, mut messages) = (Peer { caller: caller(1), client: USER.public() }, Vec::new());
+        self.0.query(
+            Query { peer, membership: 0, id: 1, operation: text("") },
+            accepted.map(InstanceId),
+            &mut messages,
+        );
+        answers(messages)
+    }
+}
+
+fn answers(messages: Messages) -> Vec<Option<Bytes>> {
+    let answer = |(_, message)| if let ToClient::Answer { result, .. } = message { Some(result) } else { None };
+    messages.into_iter().filter_map(answer).collect()
+}
+
+fn caller(number: usize) -> Caller {
+    let mut name = [0; 32];
+    name[..8].copy_from_slice(&(number as u64).to_be_bytes());
+    Caller(name)
+}
+
+fn request(client: Client, body: Bytes) -> Request {
+    Request { id: RequestId { client, session: SessionId(1), sequence: Sequence(1) }, body }
+}
+
+fn call_of(
+    key: &Key,
+    (name, number, repeated_since): (usize, u64, Option<u64>),
+    operations: Vec<Operation>,
+) -> Request {
+    let call = Call { introduction: key.introduce(caller(name)), number, repeated_since, operations };
+    request(Client::Frontend(FrontendId(caller(name).0)), call.encode())
+}
+
+fn call(name: usize, number: u64, repeated_since: Option<u64>, operation: &'static str) -> Request {
+    call_of(&USER, (name, number, repeated_since), vec![Operation::Execute(text(operation))])
+}
+
+fn reading(member: u8, micros: u64) -> Request {
+    let reading = Reading::sign(membership().view().group(), ReplicaId(member.into()), micros, [0; 32], &Key(member));
+    request(Client::Replica(ReplicaId(3)), reading.encode())
+}
+
+fn result(result: &'static str) -> Outcome {
+    Outcome::Results(vec![Ok(text(result))])
+}
+
+#[test]
+fn a_call_that_comes_again_is_answered_and_not_executed_also_after_a_restore() {
+    let mut member = Member::new();
+    assert_eq!(member.execute(call(1, 1, None, "x")), result("1"));
+    let mut member = Member::from(Image::decode(vec![member.0.image().encode().concat()]).unwrap());
+    assert_eq!(member.execute(call(1, 1, Some(0), "x")), result("1"));
+    assert_eq!(member.execute(call(1, 2, Some(0), "x")), result("2"));
+    assert_eq!(member.deliver(1, &[call(1, 1, None, "x")]), [], "an older call");
+}
+
+#[test]
+fn a_repeated_call_of_an_evicted_caller_is_never_executed_twice() {
+    let mut member = Member::new();
+    member.deliver(1, &[call(0, 1, None, "x"), call(0, 2, None, "x")]);
+    let others: Vec<_> = (1..=CALLERS_MAX).map(|name| call_of(&USER, (name, 1, None), Vec::new())).collect();
+    member.deliver(2, &others);
+    assert_eq!(member.execute(call(0, 1, Some(0), "x")), Outcome::Forgotten);
+    assert_eq!(member.execute(call(0, 2, Some(1), "x")), Outcome::Forgotten, "the entry of call 1 proves nothing");
+    assert_eq!(member.execute(call(0, 3, Some(member.0.calls()), "x")), result("3"), "it began after the eviction");
+}
+
+#[test]
+fn results_are_bounded_and_the_oldest_are_forgotten_without_executing_again() {
+    let mut member = Member::new();
+    assert_eq!(member.execute(call(0, 1, None, "excess")), Outcome::Results(vec![Err(Failure::ResultTooLarge)]));
+    let two = vec![Operation::Execute(text("full")); 2];
+    for name in 1..=4 {
+        let Outcome::Results(results) = member.execute(call_of(&USER, (name, 1, None), two.clone())) else { panic!() };
+        assert_eq!(results.len(), 1, "the second operation is left for the next call");
+    }
+    assert_eq!(member.execute(call(1, 1, Some(0), "x")), Outcome::Forgotten);
+    assert_eq!(member.execute(call(1, 2, Some(0), "x")), result("6"));
+}
+
+#[test]
+fn one_member_can_neither_advance_the_time_nor_hold_it_back() {
+    let (mut member, mut number) = (Member::new(), 0);
+    let mut time_after = |readings: &[Request]| {
+        member.deliver(1, readings);
+        number += 1;
+        member.execute(call(1, number, None, "time"))
+    };
+    assert_eq!(time_after(&[reading(3, u64::MAX)]), result("0"));
+    assert_eq!(time_after(&[reading(0, 10), reading(1, 20)]), result("20"));
+    assert_eq!(time_after(&[reading(0, 10), reading(1, 5)]), result("20"));
+
+    let mut member = Member::new();
+    member.deliver(1, &[reading(0, 30), reading(0, 10), reading(1, 40), reading(1, 10)]);
+    assert_eq!(member.execute(call(1, 1, None, "time")), result("30"), "old readings were ordered again");
+}
+
+#[test]
+fn a_query_waits_for_what_the_member_has_accepted_or_may_have_before_its_restart() {
+    let mut member = Member::new();
+    assert_eq!(member.query(Some(0)), []);
+    assert_eq!(answers(member.deliver(1, &[call(1, 1, None, "x")])), [Some(text("1"))]);
+    assert_eq!(member.query(Some(1)), [Some(text("1"))]);
+    assert_eq!(member.query(None), [None], "it has lost its votes");
+    assert_eq!(member.query(Some(2)), []);
+    let change = call_of(&ADMINISTRATOR, (2, 1, None), vec![Operation::Change(membership().next().build().unwrap())]);
+    assert_eq!(answers(member.deliver(2, &[change])), [None], "the next membership may have gone on");
+    assert_eq!(member.query(Some(0)), [None]);
+}
+
+#[test]
+fn only_an_administrator_changes_the_membership_and_nothing_is_executed_after_that_in_the_old_one() {
+    let (mut member, next) = (Member::new(), membership().next().without_member(3).build().unwrap());
+    let change = |key, number, to| call_of(key, (1, number, None), vec![Operation::Change(to)]);
+    assert_eq!(member.execute(change(&USER, 1, next.clone())), Outcome::Results(vec![Err(Failure::NotAdministrator)]));
+    assert_eq!(member.execute(change(&ADMINISTRATOR, 2, membership())), Outcome::Results(vec![Err(Failure::NotNext)]));
+    assert_eq!(member.deliver(2, &[change(&ADMINISTRATOR, 3, next.clone()), call(2, 1, None, "x")]).len(), 1);
+    assert!(!member.0.deliver(0, InstanceId(3), &[call(3, 1, None, "x")], &mut Vec::new()));
+    assert_eq!((member.0.image().membership(), member.0.image().delivered()), (&next, InstanceId(0)));
+    assert_eq!(member.execute(call(2, 1, Some(0), "x")), result("1"));
+}
+
+#[test]
+fn nobody_speaks_for_another_client_or_another_clock() {
+    let check = |request: &Request| validate(request, &membership(), &Keys, &mut None);
+    let (good, of_another_caller) = (call(1, 1, None, "x"), call(2, 1, None, "x"));
+    assert_eq!(check(&good), Ok(()));
+    assert_eq!(check(&Request { body: of_another_caller.body, ..good.clone() }), Err(Invalid::Signature));
+    assert_eq!(check(&call_of(&Key(7), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted));
+    assert_eq!(check(&reading(0, 1)), Ok(()));
+    let forged = Reading::sign(membership().view().group(), ReplicaId(0), 1, [0; 32], &Key(3));
+    assert_eq!(check(&Request { body: forged.encode(), ..reading(0, 1) }), Err(Invalid::Signature));
+    let resubmitted = request(Client::Replica(ReplicaId(3)), good.body);
+    assert_eq!((check(&resubmitted), Member::new().deliver(1, &[resubmitted])), (Ok(()), Vec::new()));
+}
+
+#[test]
+fn an_image_has_the_same_pages_however_it_is_cut_and_changed_bytes_never_panic() {
+    let (mut member, mut random) = (Member::new(), fastrand::Rng::with_seed(1));
+    member.deliver(1, &[call(1, 1, None, "one"), call(2, 1, None, ""), call(3, 1, None, "three"), reading(0, 5)]);
+    let (image, change) = (member.0.image().encode(), Operation::Change(membership().next().build().unwrap()));
+    let samples = [image.concat(), call_of(&USER, (1, 1, Some(1)), vec![change]).body, reading(0, 1).body];
+    for _ in 0..500 {
+        let mut rest = image.concat();
+        let pieces =
+            std::iter::from_fn(|| (!rest.is_empty()).then(|| rest.split_to(random.usize(..9).min(rest.len()))));
+        assert_eq!(Image::decode(pieces.collect()).unwrap().encode().pieces, image.pieces);
+        for sample in &samples {
+            let mut bytes = sample.to_vec();
+            bytes[random.usize(..sample.len())] = random.u8(..);
+            let bytes = Bytes::from(bytes);
+            drop((Image::decode(vec![bytes.clone()]), Command::decode(bytes.clone()), Outcome::decode(bytes.clone())));
+            drop((ToMember::decode(bytes.clone()), ToClient::decode(bytes)));
+        }
+    }
+}
