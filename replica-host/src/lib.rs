@@ -2,7 +2,7 @@
 //!
 //! The protocol is in `mod-smart`, which performs no I/O. This crate gives it links between members, a journal,
 //! checkpoints and recovery. It names no Fabric type: the ordering service is one implementation of [`Application`],
-//! and `replica/tests.rs` has another, a counter.
+//! and the crate `replicated-service`, which is easier to use, has another.
 //!
 //! To host a replica, start a [`mesh::Mesh`] and pass it to [`replica::start`].
 #![forbid(unsafe_code)]

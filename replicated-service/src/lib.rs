@@ -1,4 +1,4 @@
-//! Replicates any deterministic service against Byzantine faults.
+//! Replicates any deterministic service against Byzantine faults: see [`Service`], [`Node`] and [`Client`].
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]

@@ -10,6 +10,12 @@ fn the_counter_goes_on_without_its_leader() {
 }
 
 #[test]
+fn the_readme_shows_the_counter_as_it_is() {
+    let (_, code) = include_str!("../../examples/counter.rs").split_once("\n\n").unwrap();
+    assert!(include_str!("../../README.md").contains(code));
+}
+
+#[test]
 fn the_map_has_fewer_than_150_lines() {
     assert!(include_str!("../../examples/map.rs").lines().count() < 150);
 }
