@@ -137,6 +137,22 @@ fn the_pure_crates_depend_on_nothing_that_can_act() {
     }
 }
 
+/// `cargo package` compiles everything again, so only a release runs it. It refuses or warns without these.
+#[test]
+fn the_library_and_the_crates_below_it_can_be_published() {
+    let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
+    let (library, below) = ("replicated-service", PRODUCT.into_iter().take_while(|it| *it != "replicated-service"));
+    for member in below.clone().chain([library]) {
+        let manifest = read(&format!("{member}/Cargo.toml"));
+        assert!(manifest.contains("\ndocumentation = ") && !manifest.contains("\npublish"), "{member}");
+        assert_eq!(read(&format!("{member}/LICENSE")), read("LICENSE"), "{member}");
+    }
+    for member in below {
+        let dependency = format!("{{ path = \"{member}\", version = \"{}\" }}", env!("CARGO_PKG_VERSION"));
+        assert!(read("Cargo.toml").contains(&dependency), "{dependency}");
+    }
+}
+
 /// So the host knows nothing of Fabric, and neither it nor the block store knows the frontend.
 #[test]
 fn dependencies_between_crates_point_one_way() {

@@ -1,5 +1,7 @@
 //! `package`: builds what a release is installed from.
 
+mod outside;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -17,10 +19,16 @@ struct Arguments {
     /// Instead, try `cargo install --git` of the last commit with the newest dependencies that Cargo.toml allows
     #[arg(long, conflicts_with = "profile")]
     try_newest: bool,
+    /// Instead, run the examples of `replicated-service` in an empty project that depends on the last commit by its git URL
+    #[arg(long, conflicts_with_all = ["profile", "try_newest"])]
+    try_library: bool,
 }
 
 fn main() -> anyhow::Result<()> {
-    let Arguments { profile, try_newest } = Arguments::parse();
+    let Arguments { profile, try_newest, try_library } = Arguments::parse();
+    if try_library {
+        return outside::try_examples();
+    }
     let target = std::path::absolute(std::env::var_os("CARGO_TARGET_DIR").map_or(tree().join("target"), Into::into))?;
     if try_newest { install_newest(&target) } else { build(&target, &profile) }
 }
@@ -65,4 +73,12 @@ fn git(arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 const COMMIT: &str = "ORDERER_COMMIT_SHA";
-const LIBRARIES: [&str; 3] = ["fabric-proto", "fabric-channel", "mod-smart"];
+const LIBRARIES: [&str; 7] = [
+    "fabric-proto",
+    "fabric-channel",
+    "input-files",
+    "mod-smart",
+    "replica-host",
+    "service-protocol",
+    "replicated-service",
+];
