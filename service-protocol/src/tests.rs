@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod client;
+mod formats;
 mod server;
 
 use bytes::Bytes;
