@@ -42,6 +42,20 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
     assert!(said.contains("no cost per envelope is in both tables"), "{said}");
 }
 
+#[test]
+fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    command.args("library --only waiting-1024 --clients 2 --warmup 0 --seconds 2 --dir".split(' ')).arg(folder.path());
+    let measured = command.output().unwrap();
+    let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
+    assert!(measured.status.success() && said.contains("\nskipped: BFT-SMaRt"), "{said}");
+    let row = said.lines().find(|line| line.starts_with("waiting-1024 ")).unwrap();
+    let figures: Vec<f64> = row.split_whitespace().filter_map(|field| field.parse().ok()).collect();
+    assert!(figures.len() == 6 && figures[..5].iter().all(|figure| figure.is_finite() && *figure > 0.0), "{said}");
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "the members' folder is gone");
+}
+
 fn bench(arguments: &[&str], folder: &Path, json: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command.args(arguments).arg(folder).arg("--json").arg(json).output().unwrap()

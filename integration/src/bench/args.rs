@@ -29,6 +29,87 @@ pub enum Command {
     Token(TokenArgs),
     /// Start time, memory, cost per envelope and disk of a node with a long chain, before and after `orderer-node prune`
     Pruning(PruningArgs),
+    /// Cost of an operation of the library `replicated-service`, beside BFT-SMaRt
+    Library(LibraryArgs),
+    /// A member that `library` starts
+    #[command(hide = true)]
+    LibraryMember(LibraryMemberArgs),
+    /// The clients that `library` starts
+    #[command(hide = true)]
+    LibraryClients(LibraryClientsArgs),
+}
+
+/// Options of `bench library`.
+#[derive(Args, Clone, Debug)]
+pub struct LibraryArgs {
+    /// Also measure BFT-SMaRt from this folder, which holds its `config` and its jars in `lib`
+    #[arg(long, value_name = "DIR")]
+    pub bft_smart: Option<PathBuf>,
+    /// Only this load; may be repeated
+    #[arg(long, value_name = "LOAD", value_enum)]
+    pub only: Vec<LibraryLoad>,
+    /// Seconds of each measurement
+    #[arg(long, value_name = "SECONDS", default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    pub seconds: u64,
+    /// Seconds of load before BFT-SMaRt's servers are first measured; ours get at most one
+    #[arg(long, value_name = "SECONDS", default_value_t = 12, value_parser = clap::value_parser!(u64).range(0..=3600))]
+    pub warmup: u64,
+    /// Clients of the loads in which each waits for one result
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub clients: u16,
+    /// Our members do not wait for the disk
+    #[arg(long)]
+    pub without_sync: bool,
+    /// Where networks live.
+    #[command(flatten)]
+    pub place: Place,
+}
+
+/// What the clients of `bench library` do. The number is the bytes of a request, and of its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum LibraryLoad {
+    /// Four clients with 250 ordered operations under way each.
+    #[value(name = "pipelined-0")]
+    Pipelined0,
+    /// Many clients with one each.
+    #[value(name = "waiting-0")]
+    Waiting0,
+    /// Many clients with one read without ordering each.
+    #[value(name = "query-0")]
+    Query0,
+    /// As `pipelined-0`.
+    #[value(name = "pipelined-1024")]
+    Pipelined1024,
+    /// As `waiting-0`.
+    #[value(name = "waiting-1024")]
+    Waiting1024,
+    /// As `query-0`.
+    #[value(name = "query-1024")]
+    Query1024,
+}
+
+impl std::fmt::Display for LibraryLoad {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
+
+/// What a member of `bench library` is told.
+#[derive(Args, Clone, Debug)]
+pub struct LibraryMemberArgs {
+    pub(super) group: PathBuf,
+    pub(super) id: u32,
+    pub(super) reply_bytes: usize,
+    #[arg(long)]
+    pub(super) without_sync: bool,
+}
+
+/// What its clients are told.
+#[derive(Args, Clone, Debug)]
+pub struct LibraryClientsArgs {
+    pub(super) group: PathBuf,
+    pub(super) load: LibraryLoad,
+    pub(super) clients: u16,
 }
 
 /// Options of `bench pruning`.

@@ -10,6 +10,7 @@
 //! - `pruning`: start, memory, cost and disk of a node with a long chain, before and after it is pruned.
 //! - [`compare`]: the regressions between two tables.
 //! - `token`: the signing of blocks over a token that answers late.
+//! - `library`: an operation of `replicated-service`, beside BFT-SMaRt.
 
 mod args;
 mod bare;
@@ -17,6 +18,7 @@ pub mod compare;
 mod console;
 mod html;
 pub mod lan;
+mod library;
 mod load;
 mod machine;
 mod network;
@@ -32,8 +34,8 @@ mod token;
 mod yardsticks;
 
 pub use args::{
-    BenchArgs, Command, CompareArgs, LanArgs, PayloadKind, Place, PointArgs, PruningArgs, ScaleArgs, ScaleCurve,
-    TargetsArgs, TokenArgs,
+    BenchArgs, Command, CompareArgs, LanArgs, LibraryArgs, LibraryClientsArgs, LibraryLoad, LibraryMemberArgs,
+    PayloadKind, Place, PointArgs, PruningArgs, ScaleArgs, ScaleCurve, TargetsArgs, TokenArgs,
 };
 pub use machine::MachineFacts;
 pub use numbers::{Line, Spread};
@@ -52,5 +54,8 @@ pub async fn run(args: &BenchArgs) -> anyhow::Result<bool> {
         Command::Pruning(args) => scale::pruning::run(args).await,
         Command::Compare(args) => compare::run(args).await,
         Command::Token(args) => token::run(args).await,
+        Command::Library(args) => library::run(args).await,
+        Command::LibraryMember(args) => library::ours::serve(args).await,
+        Command::LibraryClients(args) => library::ours::load(args).await,
     }
 }

@@ -1,0 +1,154 @@
+//! `bench library`: what an operation of `replicated-service` costs, beside BFT-SMaRt under the same load.
+//!
+//! Both replicate a service that does nothing on four processes, as the microbenchmark of the thesis does (section
+//! 4.5.2). A fifth process holds the clients.
+
+mod bft_smart;
+mod measure;
+pub(super) mod ours;
+
+use clap::ValueEnum as _;
+
+use self::bft_smart::{BftSmart, Configuration};
+use self::measure::Figures;
+use super::args::{LibraryArgs, LibraryLoad};
+use super::console::{columns, number};
+use super::machine::MachineFacts;
+use super::table::Goal;
+
+/// What the clients do. Each sends its next operation as soon as it has a result.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    name: LibraryLoad,
+    /// Of a request, and of its reply.
+    bytes: usize,
+    clients: usize,
+    /// Operations that each client has under way.
+    under_way: usize,
+    is_query: bool,
+}
+
+/// One line of the table.
+struct Row {
+    load: LibraryLoad,
+    system: &'static str,
+    figures: anyhow::Result<Figures>,
+}
+
+/// Prints the table. Returns whether everything was measured, and every ratio meets the target.
+pub(super) async fn run(args: &LibraryArgs) -> anyhow::Result<bool> {
+    let theirs = BftSmart::find(args.bft_smart.as_deref())?;
+    let wanted = LibraryLoad::value_variants().iter().filter(|name| args.only.is_empty() || args.only.contains(name));
+    let loads: Vec<Load> = wanted.map(|name| Load::new(*name, args.clients.into())).collect();
+    let mut rows = Vec::new();
+    // BFT-SMaRt's servers learn the size of their replies when they start.
+    for loads in loads.chunk_by(|one, other| one.bytes == other.bytes) {
+        rows.extend(ours::measure(args, loads).await?);
+        for configuration in [Configuration::Shipped, Configuration::Signed] {
+            if let Ok(theirs) = &theirs {
+                rows.extend(theirs.measure(args, configuration, loads).await?);
+            }
+        }
+    }
+    rows.sort_by_key(|row| row.load);
+    let (table, is_met) = table(&rows);
+    println!("machine: {}\n\n{table}", MachineFacts::this());
+    loads.iter().for_each(|load| println!("{}: {load}", load.name));
+    println!("{}: {}", ours::NAME, ours::conditions(args));
+    match &theirs {
+        Ok(_) => println!("{}", bft_smart::CONDITIONS),
+        Err(why) => println!("skipped: BFT-SMaRt itself, because {why}"),
+    }
+    println!("{PUBLISHED}");
+    Ok(is_met)
+}
+
+fn table(rows: &[Row]) -> (String, bool) {
+    let header = [
+        "load",
+        "system",
+        "CPU us/op/member",
+        "ops/s",
+        "under way",
+        "p50 ms",
+        "p99 ms",
+        "others",
+        "times ours",
+        "verdict",
+    ];
+    let (mut lines, mut failures, mut is_met) = (vec![header.map(str::to_owned)], String::new(), true);
+    for row in rows {
+        let mut line: [String; 10] = Default::default();
+        (line[0], line[1]) = (row.load.to_string(), row.system.to_owned());
+        match &row.figures {
+            Ok(it) => {
+                let figures = [it.cpu_us, it.per_s, it.under_way, it.p50_ms, it.p99_ms, it.processors_used_by_others];
+                line[2..8].clone_from_slice(&figures.map(number));
+                let ours = rows.iter().find(|ours| ours.load == row.load && ours.system == ours::NAME);
+                if let Some(Ok(ours)) = ours.filter(|_| row.system != ours::NAME).map(|ours| &ours.figures) {
+                    let ratio = it.cpu_us / ours.cpu_us;
+                    let verdict = if GOAL.is_met_by(ratio) { "met" } else { "MISSED" };
+                    (line[8], line[9]) = (number(ratio), format!("{GOAL} {verdict}"));
+                    is_met &= GOAL.is_met_by(ratio);
+                }
+            }
+            Err(error) => {
+                (line[9], is_met) = ("FAILED".to_owned(), false);
+                failures += &format!("FAILED: {}, {}: {error:#}\n", row.load, row.system);
+            }
+        }
+        lines.push(line);
+    }
+    (columns(&lines) + &failures, is_met)
+}
+
+impl Load {
+    const fn new(name: LibraryLoad, waiting_clients: usize) -> Self {
+        use LibraryLoad::{Pipelined0, Pipelined1024, Query0, Query1024, Waiting0};
+        let bytes = if matches!(name, Pipelined0 | Waiting0 | Query0) { 0 } else { 1024 };
+        let (clients, under_way) =
+            if matches!(name, Pipelined0 | Pipelined1024) { (4, 250) } else { (waiting_clients, 1) };
+        Self { name, bytes, clients, under_way, is_query: matches!(name, Query0 | Query1024) }
+    }
+
+    /// A client records one of so many results. Recording all of a pipeline would cost more than our members do.
+    const fn results_per_record(&self) -> usize {
+        if self.under_way > 1 { 16 } else { 1 }
+    }
+}
+
+impl std::fmt::Display for Load {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { bytes, clients, under_way, is_query, .. } = self;
+        let kind = if *is_query { "reads without ordering" } else { "ordered operations" };
+        write!(f, "{kind}, {bytes} B each way, {clients} clients with {under_way} under way each")
+    }
+}
+
+const MEMBERS: u16 = 4;
+
+/// BFT-SMaRt's processor time, divided by ours.
+const GOAL: Goal = Goal::AtLeast(4.0);
+
+const PUBLISHED: &str = "published for BFT-SMaRt: 83,000 ops/s of 0 B and 16,000 of 1024 B, with 1,600 waiting clients \
+    that do not sign, and a machine of 16 hardware threads for each member";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(load: LibraryLoad, system: &'static str, cpu_us: f64) -> Row {
+        Row { load, system, figures: Ok(Figures { cpu_us, ..Figures::default() }) }
+    }
+
+    #[test]
+    fn each_row_is_divided_by_ours_of_the_same_load_and_a_miss_stays_in_the_table() {
+        let mut rows = vec![row(LibraryLoad::Pipelined0, ours::NAME, 2.0), row(LibraryLoad::Pipelined0, "other", 8.0)];
+        assert!(table(&rows).1);
+        rows.extend([row(LibraryLoad::Waiting0, ours::NAME, 50.0), row(LibraryLoad::Waiting0, "other", 100.0)]);
+        let (text, is_met) = table(&rows);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(!is_met && lines[2].contains("4.00") && lines[2].ends_with("met"), "{text}");
+        assert!(lines[4].contains("2.00") && lines[4].ends_with("MISSED"), "{text}");
+    }
+}
