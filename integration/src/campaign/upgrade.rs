@@ -82,9 +82,11 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     ensure!(is_at(network, Level::HIGHEST).await?, "a restart has lowered the level");
     figures.note("level", Level::HIGHEST.0.to_string());
     for (frontend, programs) in frontends.iter_mut().zip([new, old]) {
+        is_served_by_all(frontend, network).await?;
         accuses_nobody(frontend, network).await?;
         frontend.restart_by(&programs.join(FRONTEND))?;
         wait_until("a frontend opens the folder of the other release", async || Ok(frontend.is_open(0).await)).await?;
+        is_served_by_all(frontend, network).await?;
     }
     agree_on_a_state(network).await?;
 
@@ -215,11 +217,20 @@ async fn has_no_complaint(network: &Network, id: NodeId) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Only under load. A frontend counts from its start, and its client needs a moment to come back.
+async fn is_served_by_all(frontend: &StandaloneFrontend, site: &Site) -> anyhow::Result<()> {
+    for replica in 0..site.ids().len() as u16 {
+        let has_held = async || Ok(frontend.seen_of(replica).await?.held > 0);
+        wait_until(&format!("replica {replica} acknowledges a request of a frontend"), has_held).await?;
+    }
+    Ok(())
+}
+
 async fn accuses_nobody(frontend: &StandaloneFrontend, site: &Site) -> anyhow::Result<()> {
     for replica in 0..site.ids().len() as u16 {
         let seen = frontend.seen_of(replica).await?;
         let wrongs = seen.wrong_signatures + seen.wrong_headers + seen.wrong_bodies + seen.garbage;
-        ensure!(wrongs == 0 && seen.held > 0, "a frontend has seen this of a node: {seen:?}");
+        ensure!(wrongs == 0, "a frontend has seen this of a node: {seen:?}");
     }
     Ok(())
 }
