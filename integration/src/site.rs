@@ -161,8 +161,8 @@ impl Site {
         .await
     }
 
-    /// Waits until all nodes are equally high and stay so, and nothing waits to be ordered; says how high. What still
-    /// waits after a long time without a new block is not waited for: see [`Site::pending`].
+    /// Waits until all nodes are equally high and stay so, and nothing waits to be ordered or certified; says how high.
+    /// What still waits after a long time without a new block is not waited for: see [`Site::pending`].
     ///
     /// # Errors
     /// The heights stay different, or do not come to rest.
@@ -170,18 +170,21 @@ impl Site {
         let since = Instant::now();
         let (mut last, mut unchanged_since) = (BTreeMap::new(), Instant::now());
         while since.elapsed() < PATIENCE {
+            // Only the time before the heights are read counts: on a busy machine the answers themselves take long.
+            let (pending, asked) = (self.pending(ids).await, Instant::now());
             let mut heights = BTreeMap::new();
             for &id in ids {
-                heights.insert(id, self.height(id).await.ok());
+                heights.insert(id, self.heights(id).await.ok());
             }
             if heights != last {
                 (last, unchanged_since) = (heights, Instant::now());
             }
             let first = last.values().next().copied().flatten().context("nobody answers")?;
-            let is_equal = last.values().all(|height| *height == Some(first));
-            let waited = if self.pending(ids).await == 0 { QUIET_AFTER } else { STUCK_AFTER };
-            if is_equal && unchanged_since.elapsed() >= waited {
-                return Ok(first);
+            let is_equal = last.values().all(|it| it.is_some_and(|it| it.certified == first.certified));
+            let is_certified = last.values().flatten().all(|it| it.certified == it.height);
+            let waited = if pending == 0 && is_certified { QUIET_AFTER } else { STUCK_AFTER };
+            if is_equal && asked.saturating_duration_since(unchanged_since) >= waited {
+                return Ok(first.certified);
             }
             tokio::time::sleep(POLL).await;
         }
