@@ -1,7 +1,7 @@
 //! Four nodes as four processes, each of which can be killed, stopped or restarted.
 //!
 //! All files are in a temporary folder. Networks run one at a time, because tests share two processors. When a test
-//! fails, the ends of all logs are printed and the folder is kept. Node 1 is the first leader.
+//! fails, its error and the ends of all logs are printed, and the folder is kept. Node 1 is the first leader.
 
 mod long_chain;
 mod pruning;
@@ -37,7 +37,8 @@ pub struct Network {
     keys: CryptoFolder,
     nodes: BTreeMap<NodeId, Process>,
     variables: BTreeMap<NodeId, Variables>,
-    has_failed: bool,
+    /// The error that [`Network::judged`] has passed on.
+    failure: Option<String>,
     _alone: OwnedMutexGuard<()>,
 }
 
@@ -96,7 +97,7 @@ impl Network {
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { site, folder, keys, nodes, variables, has_failed: false, _alone: alone })
+        Ok(Self { site, folder, keys, nodes, variables, failure: None, _alone: alone })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -244,8 +245,7 @@ impl Network {
     /// # Errors
     /// The error that is passed on.
     pub fn judged<T>(&mut self, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
-        self.has_failed |= outcome.is_err();
-        outcome
+        outcome.inspect_err(|error| self.failure = Some(format!("{error:#}")))
     }
 
     /// The process of a node, out of the hands of the network.
@@ -292,7 +292,11 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        if std::thread::panicking() || self.has_failed {
+        // Like the text of a panic, it stands before the logs, where an excerpt of the output still has it.
+        if let Some(failure) = &self.failure {
+            eprintln!("--- failed: {failure}");
+        }
+        if std::thread::panicking() || self.failure.is_some() {
             let logs: Vec<_> = self.ids().into_iter().map(|id| (format!("node {id}"), self.log(id))).collect();
             keep_for_inspection(&mut self.folder, &logs);
         }
