@@ -41,8 +41,9 @@ pub(crate) fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut S
 
 /// How many members the group of this configuration needs to begin, in words.
 pub(super) fn founders(config: &ChannelConfig) -> String {
-    match ordering_group(config) {
-        Ok(group) if group.view().has_writes() => (group.view().n() - group.view().f()).to_string(),
-        _ => "all".to_owned(),
-    }
+    let fewer_than_all = ordering_group(config).ok().and_then(|group| {
+        let view = group.view();
+        (1..view.n()).find(|count| view.is_founding_quorum(view.replicas().take(*count).collect()))
+    });
+    fewer_than_all.map_or_else(|| "all".to_owned(), |count| count.to_string())
 }
