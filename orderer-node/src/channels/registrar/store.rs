@@ -110,7 +110,12 @@ impl JoinStore {
         let hash = |word: &str| Hash::try_from(hex::decode(word).ok()?).ok();
         let line = |line: &str| line.split(' ').map(hash).collect::<Option<Vec<_>>>()?.try_into().ok();
         let lines: Option<_> = String::from_utf8_lossy(&noted).lines().map(line).collect();
-        lines.with_context(|| format!("joined/{name} in the data folder is damaged: copy it from another consenter"))
+        lines.with_context(|| {
+            format!(
+                "joined/{name} in the data folder is damaged: copy it only from a consenter that has signed the same \
+                 proposals (docs/disaster-recovery.md#a-promise-is-damaged)"
+            )
+        })
     }
 
     fn add_hashes<const N: usize>(&self, name: &str, more: impl Iterator<Item = [Hash; N]>) -> anyhow::Result<()> {
