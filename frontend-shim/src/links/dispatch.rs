@@ -233,3 +233,35 @@ impl Outlet<Waiting> for Exits<'_> {
 
 /// Longer than any envelope waits, and than the pauses of a client that sends now and then.
 const ACTIVE_FOR: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use frontend_client::limits::FORWARDED_ENVELOPE_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn the_forwarded_envelopes_of_each_member_are_bounded_until_they_are_acknowledged() {
+        let nodes = (0..3).map(|replica| Arc::new(NodeHandle::new(ReplicaId(replica), String::new()))).collect();
+        let (queue, mut submitted) = Queue::apart();
+        let leader = Dispatch::new(ReplicaId(0), Box::new(|| Some(ReplicaId(0))), nodes, queue.clone());
+        let mut fillings = 0..u8::MAX;
+        let mut forward = |member, count| {
+            for filling in fillings.by_ref().take(count) {
+                // A member that forwards faster is refused for its rate.
+                std::thread::sleep(Duration::from_millis(10));
+                let envelope = vec![filling; FORWARDED_ENVELOPE_BYTES_MAX - ENVELOPE_OVERHEAD_BYTES];
+                leader.on_forwarded(ReplicaId(member), "ch1".parse().unwrap(), 0, envelope.into());
+            }
+            leader.flush();
+            std::iter::from_fn(|| submitted.try_recv().ok()).flatten().collect::<Vec<_>>()
+        };
+        let fitting = FORWARDED_BYTES_MAX / FORWARDED_ENVELOPE_BYTES_MAX;
+        let mut taken = forward(1, fitting + 2);
+        assert_eq!(taken.len(), fitting);
+        assert_eq!(forward(2, 1).len(), 1, "another member has a room of its own");
+        taken.pop().unwrap().acknowledge(queue.counters());
+        assert_eq!(forward(1, 2).len(), 1);
+    }
+}

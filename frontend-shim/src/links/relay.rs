@@ -180,6 +180,13 @@ impl Queue {
     pub(crate) fn counters(&self) -> &RelayCounters {
         &self.counters
     }
+
+    /// A queue without a relay, and its other end.
+    #[cfg(test)]
+    pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
+        let (waiting, receiver) = mpsc::unbounded_channel();
+        (Self { waiting, counters: Arc::default() }, receiver)
+    }
 }
 
 impl Envelope for Waiting {
