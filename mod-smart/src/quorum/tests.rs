@@ -16,16 +16,15 @@ fn views() -> Vec<View> {
     views
 }
 
-/// Fabric's own table, `common/policies/bft.go`: n = 1..13.
 #[test]
 fn a_claim_is_believed_from_more_members_than_may_lie() {
     let claims = || [(0, 5), (1, 9), (1, 8), (2, 7), (4, 99)].map(|(replica, value)| (ReplicaId(replica), value));
-    let group = GroupId([0; 32]);
-    assert_eq!(View::flat(group, 4).unwrap().highest_believable(claims()), Some(7));
-    assert_eq!(View::flat(group, 13).unwrap().highest_believable(claims()), None);
-    assert_eq!(View::crash_only(group, 3).unwrap().highest_believable(claims()), Some(9));
+    assert_eq!(View::flat(GROUP, 4).unwrap().highest_believable(claims()), Some(7));
+    assert_eq!(View::flat(GROUP, 13).unwrap().highest_believable(claims()), None);
+    assert_eq!(View::crash_only(GROUP, 3).unwrap().highest_believable(claims()), Some(9));
 }
 
+/// Fabric's own table, `common/policies/bft.go`: n = 1..13.
 #[test]
 fn flat_quorums_equal_the_counts_fabric_derives() {
     let expected = [1, 2, 2, 3, 4, 4, 5, 6, 6, 7, 8, 8, 9];
