@@ -1,5 +1,7 @@
 //! The outputs of a replica: the actions that its host performs.
 
+use std::collections::BTreeSet;
+
 use crate::certificate::{Proof, Vote};
 use crate::checkpoint::{CheckpointVote, StableCheckpoint};
 use crate::id::{Digest, Epoch, GroupId, InstanceId, Regency, ReplicaId, RequestId};
@@ -72,6 +74,23 @@ pub enum Action {
         sessions: bytes::Bytes,
         /// The application's snapshot.
         application: bytes::Bytes,
+    },
+    /// Look for chunks with these digests in the states that are kept here, and send [`crate::Event::ChunksFound`], also
+    /// if there are none. The state transfer waits for it. Occurs only after [`crate::Replica::enable_chunk_reuse`].
+    FindChunks {
+        /// The instance of the checkpoint that is being transferred.
+        instance: InstanceId,
+        /// The digests of the chunks that are missing.
+        digests: BTreeSet<Digest>,
+    },
+    /// Takes the place of [`Action::InstallState`] after [`crate::Replica::enable_chunk_reuse`].
+    InstallPieces {
+        /// The certificate of the state.
+        checkpoint: StableCheckpoint,
+        /// The session windows, for [`crate::Recovered`].
+        sessions: bytes::Bytes,
+        /// The application's snapshot, cut where its chunks end. The pieces are the memory of those chunks.
+        pieces: Vec<bytes::Bytes>,
     },
     /// Report that a replica did something that no correct replica does.
     Report(Misbehaviour),

@@ -6,6 +6,8 @@
 
 mod chunked;
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
@@ -212,6 +214,46 @@ pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
     let (sessions, application) = (reader.bytes()?, reader.bytes()?);
     reader.finish()?;
     Ok((sessions, application))
+}
+
+/// Like [`split_state`], for the concatenation of these chunks. The snapshot stays in their memory, as pieces.
+///
+/// # Errors
+/// The bytes are not a state.
+pub fn split_chunks(chunks: Vec<Bytes>) -> Result<(Bytes, Vec<Bytes>), CodecError> {
+    let mut rest = VecDeque::from(chunks);
+    let sessions_bytes = Reader::new(take_front(&mut rest, 4)?).u32()?;
+    let sessions = take_front(&mut rest, sessions_bytes as usize)?;
+    let application_bytes = Reader::new(take_front(&mut rest, 4)?).u32()? as usize;
+    match rest.iter().map(Bytes::len).sum::<usize>().checked_sub(application_bytes) {
+        None => Err(CodecError::Truncated),
+        Some(0) => Ok((sessions, rest.into())),
+        Some(left) => Err(CodecError::Trailing(left)),
+    }
+}
+
+/// Concatenates pieces. Each is released once it is copied, so that the bytes are not held twice.
+#[must_use]
+pub fn join_pieces(mut pieces: Vec<Bytes>) -> Bytes {
+    if pieces.len() == 1 {
+        return pieces.remove(0);
+    }
+    let mut whole = Vec::with_capacity(pieces.iter().map(Bytes::len).sum());
+    pieces.into_iter().for_each(|piece| whole.extend_from_slice(&piece));
+    whole.into()
+}
+
+/// Removes so many bytes from the front. They are copied, so that they keep no chunk alive.
+fn take_front(chunks: &mut VecDeque<Bytes>, bytes: usize) -> Result<Bytes, CodecError> {
+    let mut taken = Vec::new();
+    while taken.len() < bytes {
+        let first = chunks.front_mut().ok_or(CodecError::Truncated)?;
+        taken.extend_from_slice(&first.split_to(first.len().min(bytes - taken.len())));
+        if first.is_empty() {
+            chunks.pop_front();
+        }
+    }
+    Ok(taken.into())
 }
 
 fn digest_of_chunk(chunk: &[u8]) -> Digest {

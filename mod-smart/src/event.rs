@@ -1,7 +1,11 @@
 //! The inputs of a replica: the events that its host reports.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
 use crate::checkpoint::Manifest;
-use crate::id::{InstanceId, Regency, ReplicaId};
+use crate::id::{Digest, InstanceId, Regency, ReplicaId};
 use crate::message::Message;
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -22,7 +26,15 @@ pub enum Event {
         /// Manifest of the [`crate::checkpoint::ChunkedState`] of the session windows and the application's snapshot.
         manifest: Manifest,
     },
-    /// The state that [`crate::Action::InstallState`] gave is durable, and the application continues from it.
+    /// The answer to [`crate::Action::FindChunks`].
+    ChunksFound {
+        /// The instance that the action named.
+        instance: InstanceId,
+        /// The chunks by their digests. The host has verified them, and the replica does not hash them again.
+        chunks: BTreeMap<Digest, Bytes>,
+    },
+    /// The state that [`crate::Action::InstallState`] or [`crate::Action::InstallPieces`] gave is durable, and the
+    /// application continues from it.
     StateInstalled(InstanceId),
     /// A hand-over by the leader of this regency was delivered. A repeated or late event does nothing.
     HandOver {

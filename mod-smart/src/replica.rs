@@ -129,6 +129,7 @@ impl Replica {
             Event::Message(message) => self.on_message(now, message, actions),
             Event::Connected(peer) => self.on_connected(peer, actions),
             Event::CheckpointTaken { instance, manifest } => self.on_checkpoint_taken(instance, manifest, actions),
+            Event::ChunksFound { instance, chunks } => self.on_chunks_found(now, instance, &chunks, actions),
             Event::StateInstalled(instance) => self.on_state_installed(now, instance, actions),
             Event::HandOver { regency, to } => self.on_hand_over(now, regency, to, actions),
             Event::Wake => self.on_wake(now, actions),

@@ -50,6 +50,13 @@ pub trait Application: Send + 'static {
     /// This version of the application cannot go on from that snapshot.
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Self::Fault>;
 
+    /// Like [`Self::restore`], from the concatenation of these pieces, which may be cut anywhere. The state may keep
+    /// them: after a state transfer the unchanged ones are the memory of its own earlier pieces. With `None`, the host
+    /// concatenates them and calls [`Self::restore`]. See also [`crate::replica::start_from_pieces`].
+    fn restore_pieces(&mut self, _pieces: &[Bytes]) -> Option<Result<(), Self::Fault>> {
+        None
+    }
+
     /// Makes durable what the decisions so far have produced outside the snapshot. The checkpoint is saved when the
     /// future has completed, because recovery replays nothing before a checkpoint. Deliveries go on meanwhile.
     fn flush(&self) -> BoxFuture<'static, Result<(), Self::Fault>> {

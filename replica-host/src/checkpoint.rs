@@ -41,7 +41,7 @@ use mod_smart::{GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile};
 pub use file::Origin;
-use file::{Content, Defect, Kind, Unusable, Version};
+use file::{Content, Defect, Extent, Kind, Unusable, Version};
 use layout::{Layout, TABLE_BYTES_MAX};
 use loading::{Loading, read_verified};
 use retention::Retained;
@@ -167,8 +167,26 @@ impl CheckpointStore {
     /// # Errors
     /// The disk fails, or the checkpoints are another group's or a later release's. A damaged checkpoint is no error.
     pub fn open(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened), CheckpointError> {
+        Self::load(disk, group, Loading::Whole).map(|(store, opened, _)| (store, opened))
+    }
+
+    /// Like [`CheckpointStore::open`], but returns the application's snapshot as pieces, and leaves it empty in the
+    /// checkpoint. If the state was cut by piece, each chunk has memory of its own, which the store shares until the
+    /// next saving: a piece that the application keeps is not hashed again, nor read again for a state transfer.
+    ///
+    /// # Errors
+    /// As for [`CheckpointStore::open`].
+    pub fn open_shared(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
+        Self::load(disk, group, Loading::Pieces)
+    }
+
+    fn load(
+        disk: Arc<dyn Disk>,
+        group: GroupId,
+        loading: Loading,
+    ) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
         let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default(), hashed: Mutex::default() };
-        let mut opened = Opened::default();
+        let (mut opened, mut pieces) = (Opened::default(), Vec::new());
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
             match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
                 Ok(certificate) => drop(store.kept().certificates.insert(instance, certificate)),
@@ -180,7 +198,7 @@ impl CheckpointStore {
                 continue;
             }
             let loaded = match opened.newest {
-                None => store.load_newest(instance).map(|(state, found)| (state, Some(found))),
+                None => store.load_newest(instance, loading).map(|(state, found)| (state, Some(found))),
                 Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
             };
             // A file that stays for its chunks outlives the files that its own state needs.
@@ -189,7 +207,9 @@ impl CheckpointStore {
                 && !store.kept().certificates.contains_key(&instance);
             match store.classify(Kind::State, instance, loaded)? {
                 Ok((state, found)) => {
-                    opened.newest = opened.newest.or(found);
+                    if let Some(found) = found {
+                        (opened.newest, pieces) = (Some(found.0), found.1);
+                    }
                     store.kept().states.insert(instance, state);
                 }
                 Err(_) if is_only_donor => {}
@@ -202,7 +222,7 @@ impl CheckpointStore {
             let older = kept.states.range(..newest.checkpoint.instance);
             newest.older = older.map(|(instance, state)| (*instance, state.layout.manifest.clone())).collect();
         }
-        Ok((store, opened))
+        Ok((store, opened, pieces))
     }
 
     /// Makes a state of our own durable, then forgets those that are needed no more. Gives its manifest.
@@ -235,7 +255,7 @@ impl CheckpointStore {
         let (disk, instance) = (&*self.disk, found.checkpoint.instance);
         let _one_at_a_time = lock(&self.changing);
         // The content is copied as it is, so its chunks stay in their places.
-        let stored = Kind::State.read(disk, self.group, instance, CONTENT_BYTES_MAX);
+        let stored = Kind::State.read(disk, self.group, instance, (CONTENT_BYTES_MAX, Extent::All));
         let Ok(Content { version, bytes, .. }) = self.classify(Kind::State, instance, stored)? else {
             return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index: 0 });
         };
@@ -300,6 +320,11 @@ impl CheckpointStore {
         kept.spoiled.insert(place.file);
         read?;
         Err(CheckpointError::Damaged { file: Kind::State.name(place.file), index })
+    }
+
+    /// Lets go of the memory that it shares with the last state. The next saving hashes all of its state.
+    pub fn release_memory(&self) {
+        *lock(&self.hashed) = None;
     }
 
     /// Instances of the states that are known to be good, oldest first.

@@ -34,8 +34,9 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use mod_smart::checkpoint::join_pieces;
 use mod_smart::own_votes::Retreat;
-use mod_smart::{Event, InstanceId, Limits, Message, ReplicaId, View};
+use mod_smart::{Event, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
 use self::actions::LastDecision;
@@ -51,7 +52,7 @@ use self::observation::{Observer, ProtocolMetrics};
 use self::own_requests::OwnRequests;
 use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
-use self::recovery::{Recovery, Restored};
+use self::recovery::{Form, Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
 use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
@@ -142,13 +143,34 @@ pub async fn start_with_format<A: Application>(
     format: Format,
     make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
 ) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    launch(setup, (format, Form::Whole), move |pieces| make(pieces.map(join_pieces))).await
+}
+
+/// Like [`start_with_format`], for an application with [`Application::restore_pieces`]. `make` gets the snapshot as such
+/// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
+///
+/// # Errors
+/// See [`start`].
+pub async fn start_from_pieces<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    format: Format,
+    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    launch(setup, (format, Form::Pieces), make).await
+}
+
+async fn launch<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    (format, form): (Format, Form),
+    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
     // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
     let journal_options = JournalOptions { durability, format, ..JournalOptions::default() };
-    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, journal_options, make };
+    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, journal_options, form, make };
     let Restored { replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
         recovery.run().await?;
 
@@ -189,7 +211,6 @@ pub async fn start_with_format<A: Application>(
         observer: Observer::new(Arc::clone(&handle.protocol)),
         timeliness: effects::timeliness::Timeliness::after(&resends, std::time::Instant::now()),
         own_requests: OwnRequests::new(me, session_of_now()),
-        transferring: InstanceId(0),
         progress: Progress::new(handle.status.clone()),
         taken_over: 0,
     };

@@ -1,11 +1,12 @@
 //! A state as chunks that share the application's memory, so that a checkpoint need not copy or hash all of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Manifest, digest_of_parts};
+use super::{Manifest, digest_of_parts, join_pieces};
 use crate::codec::{CodecError, Writer};
+use crate::id::Digest;
 use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 
 /// An application's snapshot: the concatenation of its pieces.
@@ -88,6 +89,20 @@ impl ChunkedState {
         Ok(Self { chunks, manifest, chunking })
     }
 
+    /// A state that was cut by piece, from chunks that the caller has verified against this manifest.
+    #[must_use]
+    pub fn from_verified(manifest: Manifest, chunks: &[Bytes]) -> Self {
+        let chunks = chunks.iter().map(|chunk| vec![chunk.clone()]).collect();
+        Self { chunks, manifest, chunking: Chunking::ByPiece }
+    }
+
+    /// The chunks that have one of these digests. Those of a state that is cut by piece are not copied.
+    #[must_use]
+    pub fn find(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
+        let found = self.manifest.chunks.iter().zip(&self.chunks).filter(|(digest, _)| digests.contains(digest));
+        found.map(|(digest, parts)| (*digest, join_pieces(parts.clone()))).collect()
+    }
+
     /// The chunks in order, each as the parts that it is the concatenation of.
     #[must_use]
     pub fn chunks(&self) -> &[Vec<Bytes>] {
@@ -137,8 +152,7 @@ fn address(parts: &[Bytes]) -> Option<(usize, usize)> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::checkpoint::join_state;
-    use crate::id::Digest;
+    use crate::checkpoint::{join_state, split_chunks, split_state};
 
     const SESSIONS: Bytes = Bytes::from_static(b"sessions");
 
@@ -163,6 +177,19 @@ mod tests {
         assert!(is_cut_as_one_string(&snapshot(&sizes[..3], Chunking::ByPiece)));
         assert!(!is_cut_as_one_string(&snapshot(&vec![20; STATE_CHUNKS_MAX - 1], Chunking::ByPiece)));
         assert!(is_cut_as_one_string(&snapshot(&vec![20; STATE_CHUNKS_MAX], Chunking::ByPiece)));
+    }
+
+    #[test]
+    fn chunks_split_as_their_concatenation_does_wherever_they_end() {
+        let state = join_state(&SESSIONS, &Bytes::from_static(b"application"));
+        let longer = [&state[..], b"!"].concat();
+        for bytes in (0..=longer.len()).map(|end| &longer[..end]) {
+            for size in 1..=longer.len() {
+                let split = split_chunks(bytes.chunks(size).map(Bytes::copy_from_slice).collect());
+                let joined = split.map(|(sessions, pieces)| (sessions, join_pieces(pieces)));
+                assert_eq!(joined, split_state(Bytes::copy_from_slice(bytes)));
+            }
+        }
     }
 
     #[test]

@@ -5,8 +5,12 @@
 //! state stays the same. A newer state may replace it when no more chunks arrive, or when all helpers have moved on;
 //! equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it reaches the checkpoint
 //! first.
+//!
+//! A host that keeps chunks by their digests is asked first, so that only the difference is fetched.
 
 mod incoming;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -14,8 +18,8 @@ use self::incoming::{Checked, Incoming};
 use super::dropped::{DropReason, Handled, drop_if};
 use super::{Replica, report, send};
 use crate::action::{Action, MisbehaviourKind};
-use crate::checkpoint::{Manifest, StableCheckpoint, split_state};
-use crate::id::{InstanceId, ReplicaId, Time};
+use crate::checkpoint::{Manifest, StableCheckpoint, join_pieces, split_chunks};
+use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::CHUNKS_SERVED_MAX;
 use crate::message::Message;
 use crate::record::Record;
@@ -26,6 +30,8 @@ use crate::sessions::Sessions;
 pub(crate) struct Transfer {
     incoming: Option<Incoming>,
     installing: Option<Installing>,
+    /// See [`Replica::enable_chunk_reuse`].
+    reuses_chunks: bool,
 }
 
 /// A state that the host is making durable.
@@ -48,6 +54,12 @@ impl Transfer {
 }
 
 impl Replica {
+    /// Makes a state transfer fetch only the chunks that are not here, and never copy the state as a whole. The host
+    /// must then perform [`Action::FindChunks`] and [`Action::InstallPieces`].
+    pub const fn enable_chunk_reuse(&mut self) {
+        self.transfer.reuses_chunks = true;
+    }
+
     /// Whether a state is being made durable. Nothing is delivered until the host confirms it.
     pub(super) const fn is_installing(&self) -> bool {
         self.transfer.installing.is_some()
@@ -79,13 +91,31 @@ impl Replica {
                 let earlier = self.transfer.incoming.take();
                 let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);
                 incoming.trust_again(sender);
-                incoming.reuse(earlier);
+                incoming.reuse(&earlier.map(Incoming::into_received).unwrap_or_default());
+                if self.transfer.reuses_chunks && !incoming.is_complete() {
+                    let digests = incoming.begin_search();
+                    actions.push(Action::FindChunks { instance: incoming.instance(), digests });
+                }
                 self.transfer.incoming = Some(incoming);
             }
         }
         self.ask_for_chunks(now, actions);
         self.install_when_complete(actions);
         Ok(())
+    }
+
+    /// The host has searched its own states. The rest is fetched.
+    pub(super) fn on_chunks_found(
+        &mut self,
+        now: Time,
+        instance: InstanceId,
+        chunks: &BTreeMap<Digest, Bytes>,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(incoming) = self.transfer.incoming.as_mut().filter(|it| it.instance() == instance) else { return };
+        incoming.end_search(now, chunks);
+        self.ask_for_chunks(now, actions);
+        self.install_when_complete(actions);
     }
 
     /// Sends a chunk, or announces the state that replaced it. Rate-limited for each peer, because a reply costs more
@@ -156,16 +186,20 @@ impl Replica {
     /// faulty; the transfer is then abandoned.
     fn install_when_complete(&mut self, actions: &mut Vec<Action>) {
         let Some(incoming) = self.transfer.incoming.take_if(|incoming| incoming.is_complete()) else { return };
-        let (checkpoint, manifest, state) = incoming.into_state();
+        let (checkpoint, manifest, chunks) = incoming.into_state();
         if checkpoint.instance() <= self.delivered {
             return;
         }
-        let Ok((sessions, application)) = split_state(state) else { return };
+        let Ok((sessions, pieces)) = split_chunks(chunks) else { return };
         let Ok(windows) = Sessions::decode(sessions.clone(), self.limits.session_window) else { return };
         self.retract(actions);
         self.ahead = super::tentative::Ahead::default();
-        actions.push(Action::InstallState { checkpoint: checkpoint.clone(), sessions, application });
-        self.transfer.installing = Some(Installing { checkpoint, manifest, sessions: windows });
+        self.transfer.installing = Some(Installing { checkpoint: checkpoint.clone(), manifest, sessions: windows });
+        actions.push(if self.transfer.reuses_chunks {
+            Action::InstallPieces { checkpoint, sessions, pieces }
+        } else {
+            Action::InstallState { checkpoint, sessions, application: join_pieces(pieces) }
+        });
     }
 
     /// The state is durable and the application has loaded it, so the core continues from it too.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mod_smart::checkpoint::join_state;
+use mod_smart::checkpoint::{ChunkedState, Snapshot};
 use mod_smart::message::DecidedBatch;
 use mod_smart::{
     Action, Event, InstanceId, Limits, Manifest, Record, Recovered, ReplicaId, Restored, StableCheckpoint, View,
@@ -23,15 +23,17 @@ pub struct Checkpoint {
     pub instance: InstanceId,
     pub sessions: Bytes,
     pub application: Bytes,
+    pub state: ChunkedState,
 }
 
 impl Checkpoint {
-    pub fn state(&self) -> Bytes {
-        join_state(&self.sessions, &self.application)
+    pub fn new(instance: InstanceId, sessions: Bytes, snapshot: &Snapshot) -> Self {
+        let state = ChunkedState::new(&sessions, snapshot, None).expect("a small state");
+        Self { instance, sessions, application: snapshot.concat(), state }
     }
 
     pub fn manifest(&self) -> Manifest {
-        Manifest::of(&self.state()).expect("a small state")
+        self.state.manifest().clone()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Performs a replica's actions, asserting the guarantees that every host relies on.
 
 use bytes::Bytes;
-use mod_smart::checkpoint::chunk;
+use mod_smart::checkpoint::{Chunking, Snapshot, join_pieces};
 use mod_smart::{
-    Action, Digest, Message, Recipients, Record, ReplicaId, Request, Sealed, StableCheckpoint, Statement, View,
+    Action, Digest, Event, Message, Recipients, Record, ReplicaId, Request, Sealed, StableCheckpoint, Statement, View,
 };
 
 use super::disk::{Checkpoint, Disk};
@@ -15,6 +15,8 @@ pub enum Effect {
     Send(Recipients, Message),
     /// The arguments of [`Disk::save`].
     Save(Checkpoint, Option<StableCheckpoint>),
+    /// An event for the replica itself.
+    Tell(Event),
 }
 
 /// Performs one action of replica `me`. A program inspects the action first, for its application and its own checks.
@@ -24,7 +26,7 @@ pub fn perform(
     view: &View,
     disk: &mut Disk,
     action: Action,
-    snapshot: impl FnOnce() -> Bytes,
+    snapshot: impl FnOnce() -> Snapshot,
 ) -> Option<Effect> {
     match action {
         Action::Sign(to, statement) => {
@@ -42,17 +44,20 @@ pub fn perform(
             return Some(Effect::Send(Recipients::One(to), Message::Decisions(disk.decisions(from, DECISIONS_MAX))));
         }
         Action::SendChunk { to, instance, index } => {
-            let chunk = chunk(&disk.checkpoints.get(&instance)?.state(), index)?;
+            let chunk = join_pieces(disk.checkpoints.get(&instance)?.state.chunks().get(index as usize)?.clone());
             return Some(Effect::Send(Recipients::One(to), Message::Chunk(instance, index, chunk)));
         }
         Action::TakeCheckpoint { instance, sessions } => {
-            return Some(Effect::Save(Checkpoint { instance, sessions, application: snapshot() }, None));
+            return Some(Effect::Save(Checkpoint::new(instance, sessions, &snapshot()), None));
+        }
+        Action::FindChunks { instance, digests } => {
+            let chunks = disk.newest().map(|newest| newest.state.find(&digests)).unwrap_or_default();
+            return Some(Effect::Tell(Event::ChunksFound { instance, chunks }));
         }
         Action::InstallState { checkpoint, sessions, application } => {
-            let state = Checkpoint { instance: checkpoint.instance(), sessions, application };
-            assert_eq!(state.manifest().digest(), checkpoint.digest(), "what is installed is what was agreed");
-            return Some(Effect::Save(state, Some(checkpoint)));
+            return Some(install(checkpoint, &sessions, &[application]));
         }
+        Action::InstallPieces { checkpoint, sessions, pieces } => return Some(install(checkpoint, &sessions, &pieces)),
         Action::Persist(record) => disk.journal.push(record),
         Action::KeepStable(stable) => disk.stable = Some(stable),
         Action::Truncate(mark) => {
@@ -63,6 +68,15 @@ pub fn perform(
         Action::Answer(..) | Action::DeliverTentatively(_) | Action::Retract | Action::Report(_) => {}
     }
     None
+}
+
+fn install(stable: StableCheckpoint, sessions: &Bytes, pieces: &[Bytes]) -> Effect {
+    let cut = |chunking| {
+        Checkpoint::new(stable.instance(), sessions.clone(), &Snapshot { pieces: pieces.to_vec(), chunking })
+    };
+    let mut states = [Chunking::Fixed, Chunking::ByPiece].into_iter().map(cut);
+    let state = states.find(|state| state.manifest().digest() == stable.digest());
+    Effect::Save(state.expect("what is installed is what was agreed"), Some(stable))
 }
 
 /// Whether a message of `sender` goes to `replica`, which may be the sender itself.

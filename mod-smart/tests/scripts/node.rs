@@ -87,10 +87,11 @@ impl Node {
             }
             _ => {}
         }
-        let snapshot = || encode_digests(&self.delivered, self.chunks);
+        let snapshot = || encode_digests(&self.delivered, self.chunks).into();
         match host::perform(self.me, &self.view, &mut self.disk, action, snapshot) {
             Some(Effect::Send(to, message)) => self.send(to, message, done, notation),
             Some(Effect::Save(checkpoint, certificate)) => done.own.push(self.disk.save(checkpoint, certificate)),
+            Some(Effect::Tell(event)) => done.own.push(event),
             None => {}
         }
     }

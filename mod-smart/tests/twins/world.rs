@@ -289,7 +289,9 @@ impl World {
             action => panic!("no schedule is long enough for a checkpoint: {action:?}"),
         }
         let Process { id, disk, .. } = &mut self.processes[at];
-        if let Some(Effect::Send(to, message)) = host::perform(*id, &self.view, disk, action, Default::default) {
+        if let Some(Effect::Send(to, message)) =
+            host::perform(*id, &self.view, disk, action, || bytes::Bytes::new().into())
+        {
             self.send(at, to, message);
         }
     }

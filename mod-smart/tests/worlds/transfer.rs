@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mod_smart::action::MisbehaviourKind;
 use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
 
-use crate::world::{GROUP, Key, Keys, Packet, SECOND, World, load};
+use crate::world::{CHANGING_PAGE_EVERY, GROUP, Key, Keys, Packet, SECOND, World, load};
 
 /// Chunks of a state here: enough that every helper is asked for several.
 const CHUNKS: usize = 12;
@@ -69,6 +69,61 @@ fn a_replica_far_behind_takes_over_the_state_from_several_others_at_once() {
     world.run(3 * SECOND);
     assert_eq!(world.delivered(3).len(), 210, "and it votes again");
     world.check_safety();
+}
+
+/// Pages of a state that is cut by piece.
+const PAGES: usize = 60;
+
+/// The chunks of such a state that differ between two checkpoints: pages, the session windows, what was delivered.
+const CHANGED: usize = PAGES / CHANGING_PAGE_EVERY + 2;
+
+/// Like [`world_with_straggler`], with a state of pages. The straggler, replica 3, has an old checkpoint.
+fn world_with_pages(seed: u64) -> World {
+    let limits = Limits { batch_requests_max: 2, checkpoint_interval: 20, ..Limits::default() };
+    let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, seed);
+    world.nodes.iter_mut().for_each(|node| node.pages = PAGES);
+    load(&mut world, 1..=50);
+    world.run(SECOND);
+    world.crash(3);
+    load(&mut world, 51..=250);
+    world.run(SECOND);
+    world
+}
+
+#[test]
+fn a_replica_with_an_old_state_fetches_only_the_changed_chunks_from_several_others_despite_a_liar() {
+    for seed in 1..=3 {
+        let mut world = world_with_pages(seed);
+        world.nodes[1].lie = Some(wrong_chunks);
+        world.restart(3);
+        world.run(3 * SECOND);
+        world.check_safety();
+        assert_eq!(world.delivered(3), world.delivered(0), "seed {seed}");
+        assert!(reports_liar(&world, 3, 1));
+        let [first, lies, second] = [0, 1, 2].map(|helper| world.chunks_sent[&ReplicaId(helper)]);
+        assert!(first + second == CHANGED && first.min(second) >= 3 && lies <= 4, "{:?}", world.chunks_sent);
+    }
+}
+
+#[test]
+fn a_replica_without_a_state_fetches_every_chunk() {
+    let mut world = world_with_pages(4);
+    world.wipe(3);
+    world.start_silent(3);
+    world.run(3 * SECOND);
+    assert_eq!(world.delivered(3), world.delivered(0));
+    assert_eq!(world.chunks_sent.values().sum::<usize>(), PAGES + 2);
+}
+
+#[test]
+fn a_host_that_does_not_reuse_chunks_gets_the_state_as_one_string() {
+    let mut world = world_with_state(4, 3, 5, 3);
+    world.reuses_chunks = false;
+    world.restart(3);
+    world.run(3 * SECOND);
+    world.check_safety();
+    assert_eq!(world.delivered(3), world.delivered(0));
+    assert_eq!(world.chunks_sent.values().sum::<usize>(), 3);
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //! written under a temporary name, synced, renamed, and its name synced: it has its name only when it is whole.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,6 +40,14 @@ pub enum Origin {
     Ours,
     /// It came by state transfer, or the journal that it belongs to is lost.
     Others,
+}
+
+/// How much of a file's content is kept in memory. All of it is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    All,
+    /// Of a [`Version::Listed`] file, at most so many bytes from the start.
+    Listing(u64),
 }
 
 /// A file and its content.
@@ -165,22 +174,30 @@ impl Kind {
         disk: &dyn Disk,
         group: GroupId,
         instance: InstanceId,
-        bytes_max: u64,
+        (bytes_max, extent): (u64, Extent),
     ) -> Result<Content, Unusable> {
         let file = disk.open(&self.name(instance))?;
         let bytes = file.len()?;
         if bytes > bytes_max.saturating_add(OVERHEAD_BYTES) || bytes < OVERHEAD_BYTES {
             return Err(Defect::Size(bytes).into());
         }
-        let mut content = vec![0; bytes as usize];
-        file.read_at(0, &mut content)?;
-        let content = Bytes::from(content);
-        let (body, checksum) = (content.slice(..content.len() - 4), content.slice(content.len() - 4..));
+        let (mut start, mut checksum, end) = ([0; 8 + 4], [0; 4], bytes - 4);
+        file.read_at(0, &mut start)?;
+        file.read_at(end, &mut checksum)?;
+        let kept = match extent {
+            Extent::Listing(kept) if start.ends_with(&(Version::Listed as u32).to_be_bytes()) => {
+                end.min(HEAD_BYTES as u64 + kept)
+            }
+            _ => end,
+        };
+        let mut body = vec![0; kept as usize];
+        file.read_at(0, &mut body)?;
+        let body = Bytes::from(body);
         let mut reader = Reader::new(body.clone());
         if reader.array::<8>()? != *self.magic() {
             return Err(Defect::Magic.into());
         }
-        if crc32c::crc32c(&body).to_be_bytes() != checksum[..] {
+        if extend_checksum(crc32c::crc32c(&body), &*file, kept..end)?.to_be_bytes() != checksum {
             return Err(Defect::Checksum.into());
         }
         // Checked after the checksum, so that a flipped bit is not taken for a later release.
@@ -202,11 +219,22 @@ impl Kind {
             1 => Origin::Others,
             origin => return Err(Unusable::Unknown(format!("origin {origin}"))),
         };
-        if reader.u64()? != reader.left() as u64 {
+        if reader.u64()? != bytes - OVERHEAD_BYTES {
             return Err(Defect::Size(bytes).into());
         }
         Ok(Content { file, version, origin, bytes: body.slice(HEAD_BYTES..) })
     }
+}
+
+/// Continues a checksum over a part of a file, which is never in memory as a whole.
+fn extend_checksum(mut sum: u32, file: &dyn DiskFile, part: Range<u64>) -> Result<u32, DiskError> {
+    let mut block = Vec::new();
+    for offset in part.clone().step_by(BLOCK_BYTES) {
+        block.resize((part.end - offset).min(BLOCK_BYTES as u64) as usize, 0);
+        file.read_at(offset, &mut block)?;
+        sum = crc32c::crc32c_append(sum, &block);
+    }
+    Ok(sum)
 }
 
 /// Opens the file of the state after this instance, to read chunks from it; none if it is missing.
@@ -228,6 +256,7 @@ pub(super) const HEAD_BYTES: usize = 8 + 4 + 32 + 8 + 4 + 8;
 
 pub(super) const OVERHEAD_BYTES: u64 = HEAD_BYTES as u64 + 4;
 const VERSION: u32 = Version::Whole as u32;
+const BLOCK_BYTES: usize = 1 << 20;
 const TEMPORARY: &str = ".new";
 
 /// Most parts of one write: `IOV_MAX` of Linux and macOS.

@@ -1,35 +1,62 @@
 //! Reads stored states and certificates, and verifies them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mod_smart::InstanceId;
-use mod_smart::checkpoint::{Manifest, StableCheckpoint, split_state};
+use mod_smart::checkpoint::{ChunkedState, Manifest, StableCheckpoint, join_pieces, split_chunks};
 use mod_smart::codec::Reader;
+use mod_smart::{Digest, InstanceId};
 
-use super::file::{self, Content, Defect, Kind, Origin, Unusable, Version};
-use super::layout::Layout;
-use super::{CONTENT_BYTES_MAX, Checkpoint, CheckpointError, CheckpointStore, DamagedFile, Found, StateFile};
+use super::file::{self, Content, Defect, Extent, Kind, Origin, Unusable, Version};
+use super::layout::{Layout, TABLE_BYTES_MAX};
+use super::{CONTENT_BYTES_MAX, Checkpoint, CheckpointError, CheckpointStore, DamagedFile, Found, StateFile, lock};
 use crate::disk::{DiskError, DiskFile, unknown_format};
 
 /// What a stored state is loaded for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loading {
-    Read,
+    /// Into one buffer.
+    Whole,
+    /// Each chunk into memory of its own, if the state was cut by piece.
+    Pieces,
     Verify,
 }
 
 impl CheckpointStore {
-    /// Verifies a state. With [`Loading::Verify`] its bytes may be left out.
+    /// The chunks with these digests that a kept state has. Those of the last state that was cut by piece share its
+    /// memory. The others are read and verified, and left out if that fails.
+    #[must_use]
+    pub fn find_chunks(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
+        let mut found = lock(&self.hashed).as_ref().map(|state| state.find(digests)).unwrap_or_default();
+        let (states, mut failure) = (self.kept().states.clone(), None);
+        for (instance, state) in states.iter().rev() {
+            for (index, digest) in (0..).zip(state.layout.manifest.digests()) {
+                if digests.contains(digest) && !found.contains_key(digest) {
+                    match self.read_chunk(*instance, index) {
+                        Ok(chunk) => found.extend(chunk.map(|chunk| (*digest, chunk))),
+                        Err(error) => failure = Some(error),
+                    }
+                }
+            }
+        }
+        if let Some(error) = failure {
+            tracing::error!(%error, "a file of a checkpoint is damaged; its chunks are written anew");
+        }
+        found
+    }
+
+    /// Verifies a state, and returns the parts that it is the concatenation of. With [`Loading::Verify`] they may be
+    /// left out.
     pub(super) fn load_state(
         &self,
         instance: InstanceId,
         loading: Loading,
-    ) -> Result<(StateFile, Origin, Bytes), Unusable> {
-        let Content { file, version, origin, bytes } =
-            Kind::State.read(&*self.disk, self.group, instance, CONTENT_BYTES_MAX)?;
-        let (layout, bytes) = match version {
-            Version::Whole => (Layout::whole(instance, bytes.len(), Manifest::of(&bytes)?), bytes),
+    ) -> Result<(StateFile, Origin, Version, Vec<Bytes>), Unusable> {
+        let bounds = (CONTENT_BYTES_MAX, Extent::Listing(TABLE_BYTES_MAX));
+        let Content { file, version, origin, bytes } = Kind::State.read(&*self.disk, self.group, instance, bounds)?;
+        let (layout, parts) = match version {
+            Version::Whole => (Layout::whole(instance, bytes.len(), Manifest::of(&bytes)?), vec![bytes]),
             Version::Listed => {
                 let mut layout = Layout::decode(instance, bytes)?;
                 layout.files.insert(instance, file.len()?);
@@ -37,22 +64,25 @@ impl CheckpointStore {
                 // Reserved once, because growing would hold a large state twice. Places may overlap, so the list alone
                 // could claim any size.
                 let room = layout.manifest.bytes().min(layout.files.values().sum());
-                let mut state = Vec::with_capacity(if loading == Loading::Read { room as usize } else { 0 });
+                let mut whole = Vec::with_capacity(if loading == Loading::Whole { room as usize } else { 0 });
+                let mut chunks = Vec::new();
                 for (index, place) in (0..).zip(&layout.places) {
                     let defect = || Defect::Chunk { index, file: place.file };
                     let holder = file::open_chunks(&*self.disk, place.file)?.ok_or_else(defect)?;
                     let chunk = read_verified(&*holder, &layout, index)?.ok_or_else(defect)?;
-                    if loading == Loading::Read {
-                        state.extend_from_slice(&chunk);
+                    match loading {
+                        Loading::Whole => whole.extend_from_slice(&chunk),
+                        Loading::Pieces => chunks.push(chunk.into()),
+                        Loading::Verify => {}
                     }
                 }
-                (layout, state.into())
+                (layout, if loading == Loading::Whole { vec![whole.into()] } else { chunks })
             }
         };
         if self.kept().certificates.get(&instance).is_some_and(|stable| stable.digest() != layout.manifest.digest()) {
             return Err(Defect::NotTheQuorums.into());
         }
-        Ok((StateFile { file, layout: Arc::new(layout) }, origin, bytes))
+        Ok((StateFile { file, layout: Arc::new(layout) }, origin, version, parts))
     }
 
     /// Notes the size of each file that a layout names, and checks that every chunk lies within its file.
@@ -71,15 +101,26 @@ impl CheckpointStore {
         Ok(())
     }
 
-    pub(super) fn load_newest(&self, instance: InstanceId) -> Result<(StateFile, Found), Unusable> {
-        let (state, origin, bytes) = self.load_state(instance, Loading::Read)?;
-        let (sessions, application) = split_state(bytes)?;
-        let (checkpoint, manifest) = (Checkpoint { instance, sessions, application }, state.layout.manifest.clone());
-        Ok((state, Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }))
+    /// With [`Loading::Pieces`] the application's snapshot is returned apart, and is empty in the checkpoint.
+    pub(super) fn load_newest(
+        &self,
+        instance: InstanceId,
+        loading: Loading,
+    ) -> Result<(StateFile, (Found, Vec<Bytes>)), Unusable> {
+        let (state, origin, version, parts) = self.load_state(instance, loading)?;
+        let (manifest, (sessions, mut pieces)) = (state.layout.manifest.clone(), split_chunks(parts.clone())?);
+        if loading == Loading::Pieces && version == Version::Listed {
+            *lock(&self.hashed) = Some(ChunkedState::from_verified(manifest.clone(), &parts));
+        }
+        let application =
+            if loading == Loading::Whole { join_pieces(std::mem::take(&mut pieces)) } else { Bytes::new() };
+        let checkpoint = Checkpoint { instance, sessions, application };
+        Ok((state, (Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }, pieces)))
     }
 
     pub(super) fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
-        let content = Kind::Certificate.read(&*self.disk, self.group, instance, CERTIFICATE_BYTES_MAX)?;
+        let content =
+            Kind::Certificate.read(&*self.disk, self.group, instance, (CERTIFICATE_BYTES_MAX, Extent::All))?;
         let mut reader = Reader::new(content.bytes);
         let stable = StableCheckpoint::decode(&mut reader)?;
         reader.finish()?;

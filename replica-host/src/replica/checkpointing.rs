@@ -1,11 +1,12 @@
 //! Stores what recovery starts from: own checkpoints, their certificates, transferred states.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use mod_smart::checkpoint::{Chunking, Snapshot};
-use mod_smart::{Event, InstanceId, StableCheckpoint};
+use mod_smart::checkpoint::{Chunking, Snapshot, join_pieces};
+use mod_smart::{Digest, Event, InstanceId, StableCheckpoint};
 use tokio::sync::mpsc;
 
 use crate::application::Application;
@@ -103,6 +104,20 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
+    /// Tells the replica which chunks of a transferred state are here already.
+    pub(crate) fn find_chunks(&self, instance: InstanceId, digests: BTreeSet<Digest>) {
+        let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
+        tokio::spawn(async move {
+            let wanted = digests.len();
+            if let Some(chunks) = blocking(move || Ok(store.find_chunks(&digests)), &faults).await {
+                let (chunks_here, chunks_to_fetch) = (chunks.len(), wanted - chunks.len());
+                tracing::info!(%instance, chunks_here, chunks_to_fetch,
+                    "state transfer: the log of the others begins after what is missing here");
+                drop(own.send(Event::ChunksFound { instance, chunks }).await);
+            }
+        });
+    }
+
     /// Restores the application from a transferred state, at this point of the order. The replica delivers nothing
     /// until it learns that the state is durable. [`crate::checkpoint`] describes what a power loss leaves behind.
     ///
@@ -112,11 +127,12 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     pub(crate) fn install(
         &self,
         stable: StableCheckpoint,
-        (sessions, snapshot): (Bytes, Bytes),
+        (sessions, pieces): (Bytes, Vec<Bytes>),
         application: &mut impl Application<Fault = F>,
     ) -> Result<(), F> {
-        let instance = stable.instance();
-        let checkpoint = SharedCheckpoint { instance, sessions, application: restore(application, snapshot)? };
+        let (instance, bytes) = (stable.instance(), pieces.iter().map(Bytes::len).sum::<usize>());
+        tracing::info!(%instance, bytes, "state transfer: the state has come in full");
+        let checkpoint = SharedCheckpoint { instance, sessions, application: restore(application, pieces)? };
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
         tokio::spawn(async move {
             if blocking(move || Ok(store.install_shared(&stable, &checkpoint)?), &faults).await.is_some() {
@@ -129,10 +145,16 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
 }
 
 /// Restores the application, and returns the snapshot in its pieces: only the application knows where they begin.
-fn restore<A: Application>(application: &mut A, snapshot: Bytes) -> Result<Snapshot, A::Fault> {
-    application.restore(snapshot.clone())?;
-    let pieces = application.shared_snapshot().filter(|own| own.chunking == Chunking::ByPiece);
-    Ok(pieces.unwrap_or_else(|| snapshot.into()))
+fn restore<A: Application>(application: &mut A, pieces: Vec<Bytes>) -> Result<Snapshot, A::Fault> {
+    let received = match application.restore_pieces(&pieces) {
+        Some(restored) => restored.map(|()| Snapshot { pieces, chunking: Chunking::Fixed })?,
+        None => {
+            let whole = join_pieces(pieces);
+            application.restore(whole.clone())?;
+            whole.into()
+        }
+    };
+    Ok(application.shared_snapshot().filter(|own| own.chunking == Chunking::ByPiece).unwrap_or(received))
 }
 
 /// Runs `work` on a blocking thread and reports its failure.
@@ -175,6 +197,6 @@ mod tests {
 
     #[test]
     fn a_transferred_state_is_not_serialised_again() {
-        assert_eq!(restore(&mut WriteOnly, "state".into()).unwrap().concat(), "state");
+        assert_eq!(restore(&mut WriteOnly, vec!["sta".into(), "te".into()]).unwrap().concat(), "state");
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::{Action, Event, GroupId, InstanceId, Message, Misbehaviour, Recipients, ReplicaId, Request, Sealed};
+use mod_smart::{Action, Event, GroupId, Message, Misbehaviour, Recipients, ReplicaId, Request, Sealed};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -37,8 +37,6 @@ pub(super) struct Performer<A: Application> {
     pub observer: Observer,
     pub timeliness: Timeliness,
     pub own_requests: OwnRequests,
-    /// The newest checkpoint whose chunks were asked for.
-    pub transferring: InstanceId,
     pub progress: Progress,
     /// How many requests this replica has submitted in the place of their clients.
     pub taken_over: u64,
@@ -130,11 +128,11 @@ impl<A: Application> Performer<A> {
             }
             Action::KeepStable(stable) => self.checkpointing.keep_stable(stable),
             Action::Truncate(mark) => self.checkpointing.truncate(mark),
-            Action::InstallState { checkpoint, sessions, application: snapshot } => {
-                let instance = checkpoint.instance();
-                tracing::info!(%instance, bytes = snapshot.len(), "state transfer: the state has come in full");
-                self.checkpointing.install(checkpoint, (sessions, snapshot), application)?;
+            Action::FindChunks { instance, digests } => self.checkpointing.find_chunks(instance, digests),
+            Action::InstallPieces { checkpoint, sessions, pieces } => {
+                self.checkpointing.install(checkpoint, (sessions, pieces), application)?;
             }
+            Action::InstallState { .. } => unreachable!("the replica task enables the reuse of chunks"),
             Action::Report(Misbehaviour { replica, kind }) => self.misbehaviour.note(replica, &kind.to_string()),
         }
         Ok(())
@@ -190,12 +188,6 @@ impl<A: Application> Links for Performer<A> {
 
     /// The mesh has its own bounds. A message that it drops is sent again when the receiver reports its status.
     fn transmit(&mut self, peers: Peers, message: &Message) {
-        if let Message::FetchChunk(instance, _) = *message
-            && instance > self.transferring
-        {
-            self.transferring = instance;
-            tracing::info!(%instance, "state transfer: the log of the others begins after what is missing here");
-        }
         match peers {
             Peers::None => {}
             Peers::One(peer) => self.mesh.send(peer, &message.encode()),

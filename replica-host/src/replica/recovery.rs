@@ -32,8 +32,17 @@ pub(super) struct Recovery<M> {
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
     pub(super) journal_options: JournalOptions,
-    /// Makes the application from a snapshot, or in its initial state.
+    pub(super) form: Form,
+    /// Makes the application from the pieces of a snapshot, or in its initial state.
     pub(super) make: M,
+}
+
+/// How the application wants its snapshot.
+pub(super) enum Form {
+    /// As a single piece.
+    Whole,
+    /// See [`CheckpointStore::open_shared`].
+    Pieces,
 }
 
 /// The result of a recovery.
@@ -58,7 +67,7 @@ struct Replayed<A: Application> {
     votes: OwnVotes,
 }
 
-impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
+impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M> {
     /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
@@ -66,7 +75,15 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
     /// has no other members.
     pub(super) async fn run(self) -> anyhow::Result<Restored<A>> {
         let group = self.view.group();
-        let (checkpoints, opened) = CheckpointStore::open(disk(&self.dir.join(super::CHECKPOINTS))?, group)?;
+        let states = disk(&self.dir.join(super::CHECKPOINTS))?;
+        let (checkpoints, opened, pieces) = match self.form {
+            Form::Pieces => CheckpointStore::open_shared(states, group)?,
+            Form::Whole => {
+                let (checkpoints, opened) = CheckpointStore::open(states, group)?;
+                let whole = opened.newest.iter().map(|found| found.checkpoint.application.clone()).collect();
+                (checkpoints, opened, whole)
+            }
+        };
         for damaged in &opened.damaged {
             let (file, reason) = (&damaged.file, &damaged.reason);
             tracing::error!(file, reason, "a file of a checkpoint is damaged and is not used");
@@ -75,13 +92,13 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         let disk = disk(&self.journal_dir)?;
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.is_noted() {
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &Unusable::lost_votes())?;
+            let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
             lost_votes.clear()?;
             return Ok(restored);
         }
         let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
             Err(unusable) => unusable,
-            Ok((journal, replay)) => match self.replay(newest.as_ref(), replay).await? {
+            Ok((journal, replay)) => match self.replay(newest.as_ref(), &pieces, replay).await? {
                 Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
@@ -106,7 +123,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
                 }
             },
         };
-        self.begin_silent(&disk, (checkpoints, newest), &unusable)
+        self.begin_silent(&disk, (checkpoints, newest), &pieces, &unusable)
     }
 
     /// Starts without a journal, as a non-voting replica that the others repair.
@@ -114,6 +131,7 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         &self,
         disk: &Arc<dyn Disk>,
         (checkpoints, newest): (CheckpointStore, Option<Found>),
+        pieces: &[Bytes],
         unusable: &Unusable,
     ) -> anyhow::Result<Restored<A>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
@@ -130,15 +148,20 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
         };
         let place = (disk, group, self.journal_options);
         let journal = past::begin_anew(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
-        let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref())?;
+        let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref(), pieces)?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);
         votes.note_all(&resends);
         Ok(Restored { replica, application, journal, checkpoints, resends, pending_checkpoint: None, votes })
     }
 
-    async fn replay(&self, newest: Option<&Found>, replay: Replay) -> anyhow::Result<Result<Replayed<A>, Unusable>> {
-        let mut replayed = self.restore(newest)?;
+    async fn replay(
+        &self,
+        newest: Option<&Found>,
+        pieces: &[Bytes],
+        replay: Replay,
+    ) -> anyhow::Result<Result<Replayed<A>, Unusable>> {
+        let mut replayed = self.restore(newest, pieces)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
@@ -166,10 +189,10 @@ impl<A: Application, M: Fn(Option<Bytes>) -> anyhow::Result<A>> Recovery<M> {
     }
 
     /// The state at the checkpoint, before any replay.
-    fn restore(&self, newest: Option<&Found>) -> anyhow::Result<Replayed<A>> {
+    fn restore(&self, newest: Option<&Found>, pieces: &[Bytes]) -> anyhow::Result<Replayed<A>> {
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
-        let application = (self.make)(newest.map(|found| found.checkpoint.application.clone()))?;
+        let application = (self.make)(newest.map(|_| pieces.to_vec()))?;
         Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }
 }

@@ -136,6 +136,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     status: watch::Sender<ReplicaStatus>,
 ) {
     replica.enable_early_proposals();
+    replica.enable_chunk_reuse();
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
     let mut drops = DropPace::default();

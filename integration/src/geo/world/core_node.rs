@@ -119,6 +119,8 @@ impl CoreNode {
                 | Action::KeepStable(_)
                 | Action::Truncate(_)
                 | Action::SendChunk { .. }
+                | Action::FindChunks { .. }
+                | Action::InstallPieces { .. }
                 | Action::InstallState { .. } => {}
             }
         }

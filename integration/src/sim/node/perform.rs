@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use frontend_client::finality::Finality;
+use mod_smart::checkpoint::join_pieces;
 use mod_smart::{
     Action, Client, Decision, Dropped, Event, InstanceId, Message, Recipients, Record, ReplicaId, Sealed, Tentative,
 };
@@ -189,8 +190,16 @@ impl World {
                     self.send(place, Recipients::One(to), Message::Chunk(instance, index, chunk));
                 }
             }
-            Action::InstallState { checkpoint: stable, sessions, application } => {
-                let checkpoint = Checkpoint { instance: stable.instance(), sessions, application };
+            Action::FindChunks { instance, digests } => {
+                let Some(process) = &mut self.nodes[place].process else { return };
+                let chunks = process.store.find_chunks(&digests);
+                self.trace
+                    .say(self.now, || format!("{place} has {} of {} chunks already", chunks.len(), digests.len()));
+                process.own.push_back(Event::ChunksFound { instance, chunks });
+            }
+            Action::InstallState { .. } => unreachable!("every node enables the reuse of chunks"),
+            Action::InstallPieces { checkpoint: stable, sessions, pieces } => {
+                let checkpoint = Checkpoint { instance: stable.instance(), sessions, application: join_pieces(pieces) };
                 self.install_later(place, Installing { stable, checkpoint });
             }
             Action::Report(misbehaviour) => {

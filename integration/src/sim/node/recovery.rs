@@ -71,6 +71,7 @@ impl World {
             false => recovered.finish(&mut said),
         };
         replica.enable_early_proposals();
+        replica.enable_chunk_reuse();
         self.update_health(place, replica.is_silent());
         let (records, torn) = summary.map_or((0, None), |summary| (summary.records, summary.torn));
         self.trace.note(self.now, [3, place as u64, replica.delivered().0, records], || {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::checkpoint::{Manifest, StableCheckpoint};
-use crate::id::{InstanceId, ReplicaId, Time};
+use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::{CHUNKS_ASKED_MAX, CHUNKS_ASKED_PER_HELPER_MAX};
 
 /// A partly downloaded state. Every chunk is received, requested or missing.
@@ -19,6 +19,8 @@ pub(super) struct Incoming {
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
     helpers: BTreeMap<ReplicaId, Helper>,
+    /// Whether the host is looking for chunks in its own states. No helper is asked meanwhile.
+    is_searching: bool,
     /// When the last chunk arrived.
     progress: Time,
     /// When to check for timeouts.
@@ -57,6 +59,7 @@ impl Incoming {
             asked: BTreeMap::new(),
             missing,
             helpers: BTreeMap::new(),
+            is_searching: false,
             progress: now,
             due: now.after(chunk_timeout),
             chunk_timeout,
@@ -71,28 +74,43 @@ impl Incoming {
         self.due
     }
 
-    /// Whether a chunk arrived recently and a usable helper is left.
+    /// Whether the host is searching, or a chunk arrived recently and a usable helper is left.
     pub(super) fn is_progressing(&self, now: Time) -> bool {
         let has_helper = self.helpers.values().any(|helper| !helper.is_useless);
-        has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
+        self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
     }
 
     pub(super) fn is_complete(&self) -> bool {
         self.chunks.len() == self.manifest.chunks()
     }
 
-    /// Reuses the chunks of an earlier download that this state shares, wherever they stand in it.
-    pub(super) fn reuse(&mut self, earlier: Option<Self>) {
-        let Some(earlier) = earlier else { return };
-        let by_digest = |(index, chunk)| Some((earlier.manifest.chunk(index)?, chunk));
-        let fetched: BTreeMap<_, _> = earlier.chunks.into_iter().filter_map(by_digest).collect();
+    /// Takes the missing chunks that are among these verified ones, wherever they stand in this state.
+    pub(super) fn reuse(&mut self, known: &BTreeMap<Digest, Bytes>) {
         for (index, digest) in (0..).zip(self.manifest.digests()) {
-            if let Some(chunk) = fetched.get(digest)
+            if let Some(chunk) = known.get(digest)
                 && self.missing.remove(&index)
             {
                 self.chunks.insert(index, chunk.clone());
             }
         }
+    }
+
+    /// The chunks that have arrived, by their digests.
+    pub(super) fn into_received(self) -> BTreeMap<Digest, Bytes> {
+        self.chunks.into_iter().filter_map(|(index, chunk)| Some((self.manifest.chunk(index)?, chunk))).collect()
+    }
+
+    /// Holds back all requests until [`Self::end_search`]. Returns the digests to look for.
+    pub(super) fn begin_search(&mut self) -> BTreeSet<Digest> {
+        self.is_searching = true;
+        self.missing.iter().filter_map(|index| self.manifest.chunk(*index)).collect()
+    }
+
+    /// Takes what the host has found. However long that took, the helpers get their full time.
+    pub(super) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
+        self.reuse(found);
+        self.is_searching = false;
+        self.progress = now;
     }
 
     /// Adds a replica that has delivered the state's instance, and so may have the state.
@@ -155,7 +173,8 @@ impl Incoming {
     pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
-        while self.asked.len() < CHUNKS_ASKED_MAX
+        while !self.is_searching
+            && self.asked.len() < CHUNKS_ASKED_MAX
             && let Some(helper) = self.next_helper()
             && let Some(index) = self.missing.pop_first()
         {
@@ -189,13 +208,9 @@ impl Incoming {
         });
     }
 
-    /// The complete state, with its certificate and manifest.
-    pub(super) fn into_state(self) -> (StableCheckpoint, Manifest, Bytes) {
-        let mut state = BytesMut::with_capacity(self.chunks.values().map(Bytes::len).sum());
-        for chunk in self.chunks.into_values() {
-            state.extend_from_slice(&chunk);
-        }
-        (self.checkpoint, self.manifest, state.freeze())
+    /// The chunks of the complete state, with its certificate and manifest.
+    pub(super) fn into_state(self) -> (StableCheckpoint, Manifest, Vec<Bytes>) {
+        (self.checkpoint, self.manifest, self.chunks.into_values().collect())
     }
 }
 
@@ -224,11 +239,24 @@ mod tests {
         for (index, chunk) in (0..).zip(b"abc") {
             assert_eq!(earlier.take(now, HELPER, index, vec![*chunk].into()), Checked::Right);
         }
-        later.reuse(Some(earlier));
+        later.reuse(&earlier.into_received());
         later.meet(HELPER);
         assert_eq!((later.next_questions(now), later.is_complete()), (vec![(HELPER, 2)], false));
         assert_eq!(later.take(now, HELPER, 2, Bytes::from_static(b"d")), Checked::Right);
         assert!(later.is_complete());
-        assert_eq!(later.into_state().2, b"bcd"[..]);
+        assert_eq!(later.into_state().2.concat(), b"bcd");
+    }
+
+    #[test]
+    fn a_long_search_asks_no_helper_and_does_not_stall_the_transfer() {
+        let (mut incoming, late) = (download(10, b"aba"), Time::default().after(Duration::from_secs(60)));
+        incoming.meet(HELPER);
+        assert_eq!(incoming.begin_search().len(), 2);
+        incoming.expire(late);
+        assert!(
+            incoming.next_questions(late).is_empty() && incoming.is_progressing(late) && incoming.deadline() > late
+        );
+        incoming.end_search(late, &BTreeMap::from([(incoming.manifest.digests()[0], Bytes::from_static(b"a"))]));
+        assert_eq!((incoming.next_questions(late), incoming.is_progressing(late)), (vec![(HELPER, 1)], true));
     }
 }

@@ -18,6 +18,7 @@ use self::shell::Said;
 use crate::kit::disk::{Checkpoint, Disk};
 use crate::kit::keys::request;
 
+pub use self::application::CHANGING_PAGE_EVERY;
 pub use crate::kit::keys::{GROUP, Key, Keys};
 pub use steps::{SECOND, check_all_delivered, check_no_reports, load, load_every, regency, submit};
 
@@ -37,6 +38,8 @@ pub struct Node {
     pub said: Said,
     /// Bytes that its application adds to its state. Whoever has another number has diverged.
     pub padding: usize,
+    /// Pages that its application adds to its state, which is then cut by piece.
+    pub pages: usize,
     pub skips_checkpoints: bool,
     /// No commit completes, so none of its actions is performed.
     pub is_disk_stalled: bool,
@@ -58,6 +61,8 @@ pub struct World {
     /// Whether the hosts send early proposals, and how many they have sent.
     pub proposes_early: bool,
     pub early_proposals: u64,
+    /// Whether the hosts look for the chunks of a transfer in their own states.
+    pub reuses_chunks: bool,
     pub loss_percent: u64,
     pub cut: BTreeSet<(ReplicaId, ReplicaId)>,
     /// Chunks that were sent, by who sent them.
@@ -106,6 +111,7 @@ impl World {
             answers: Vec::new(),
             proposes_early: false,
             early_proposals: 0,
+            reuses_chunks: true,
             loss_percent: 0,
             cut: BTreeSet::new(),
             chunks_sent: BTreeMap::new(),
@@ -290,6 +296,9 @@ impl World {
         let replica = self.nodes[id.index()].replica.as_mut().unwrap();
         if self.proposes_early {
             replica.enable_early_proposals();
+        }
+        if self.reuses_chunks {
+            replica.enable_chunk_reuse();
         }
         replica.handle(self.now, event, &mut actions);
         replica.invariants().unwrap();

@@ -65,7 +65,7 @@ impl World {
         for action in actions {
             self.observe(me, &action, is_silent);
             let (node, is_signed) = (&mut self.nodes[me.index()], matches!(action, Action::Sign(..)));
-            let snapshot = || application::snapshot(&node.delivered, node.padding);
+            let snapshot = || application::snapshot(&node.delivered, node.padding, node.pages);
             match host::perform(me, &self.view, &mut node.disk, action, snapshot) {
                 Some(Effect::Send(to, message)) => {
                     if is_signed && is_recipient(to, me, me) {
@@ -77,6 +77,7 @@ impl World {
                 Some(Effect::Save(checkpoint, certificate)) => {
                     self.tell_itself(me, Own::Saved(checkpoint, certificate))
                 }
+                Some(Effect::Tell(event)) => self.tell_itself(me, Own::Event(event)),
                 None => {}
             }
         }

@@ -40,6 +40,43 @@ fn joined(instance: u64) -> Bytes {
 }
 
 #[test]
+fn the_chunks_of_a_later_state_are_found_after_a_restart_and_a_damaged_one_is_left_out() {
+    let later = ChunkedState::new(&Bytes::new(), &queue(9).application, None).unwrap();
+    let (digests, (disk, _)) = (later.manifest().digests().iter().copied().collect(), advanced(1));
+    let (store, _) = open(&disk);
+    let found = store.find_chunks(&digests);
+    assert!(found.len() == 12 && found == later.find(&found.keys().copied().collect()));
+    let mut bytes = disk.content(&state_name(1)).unwrap();
+    let last_piece = bytes.len() - 100;
+    bytes[last_piece] ^= 1;
+    disk.open(&state_name(1)).unwrap().write_at(0, &bytes).unwrap();
+    assert_eq!(store.find_chunks(&digests).len(), 11);
+}
+
+#[test]
+fn a_state_that_is_opened_in_pieces_shares_them_with_the_next_transfer() {
+    let (disk, _) = advanced(5);
+    let (store, opened, pieces) = CheckpointStore::open_shared(Arc::new(disk), GROUP).unwrap();
+    let newest = opened.newest.unwrap();
+    assert_eq!((&pieces, newest.checkpoint.sessions), (&queue(5).application.pieces, queue(5).sessions));
+    let found = store.find_chunks(&newest.manifest.digests().iter().copied().collect());
+    assert!(pieces.iter().all(|piece| found.values().any(|chunk| chunk.as_ptr() == piece.as_ptr())));
+}
+
+#[test]
+fn a_file_that_is_checked_in_blocks_is_checked_to_its_end() {
+    let (disk, pieces) = (MemDisk::default(), (0..12).map(|number| vec![number; 200_000].into()).collect());
+    let application = Snapshot { pieces, chunking: Chunking::ByPiece };
+    open(&disk).0.save_shared(&SharedCheckpoint { application: application.clone(), ..queue(1) }).unwrap();
+    assert!(open(&disk).1.newest.unwrap().checkpoint.application == application.concat());
+    let mut bytes = disk.content(&state_name(1)).unwrap();
+    let last = bytes.len() - 5;
+    bytes[last] ^= 1;
+    disk.plant(&state_name(1), &bytes);
+    assert_eq!(open(&disk).1.damaged[0].reason, "its checksum does not match");
+}
+
+#[test]
 fn what_is_written_follows_what_changed_and_the_room_stays_bounded_across_restarts() {
     let (disk, mut store) = advanced(2);
     let size = |name: &String| disk.content(name).unwrap().len();
