@@ -19,6 +19,7 @@ pub use service_protocol::identity::{BadKey, Caller, PublicKey};
 pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};
 pub use service_protocol::outcome::Failure;
+pub use service_protocol::paged_map::PagedMap;
 pub use service_protocol::service::{At, BadState, Service, State};
 
 pub use self::client::{Client, ClientConfig};

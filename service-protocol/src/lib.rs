@@ -14,6 +14,7 @@ pub mod limits;
 pub mod membership;
 pub mod message;
 pub mod outcome;
+pub mod paged_map;
 pub mod server;
 pub mod service;
 pub mod succession;
