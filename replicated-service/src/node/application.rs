@@ -46,6 +46,16 @@ pub(super) struct Hosted {
     pub(super) reading_due: Instant,
 }
 
+impl Hosted {
+    /// Goes on from a checkpoint, whose pieces become the pages of the service.
+    pub(super) fn load(&mut self, pieces: Vec<Bytes>) -> Result<(), Fault> {
+        let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
+        self.snapshot = Some(image.encode());
+        self.execution.send(Job::Restore(image));
+        Ok(())
+    }
+}
+
 impl Application for Hosted {
     type Fault = Fault;
     type Control = ();
@@ -78,10 +88,11 @@ impl Application for Hosted {
     }
 
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
-        let image = Image::decode(vec![snapshot]).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
-        self.snapshot = Some(image.encode());
-        self.execution.send(Job::Restore(image));
-        Ok(())
+        self.load(vec![snapshot])
+    }
+
+    fn restore_pieces(&mut self, pieces: &[Bytes]) -> Option<Result<(), Fault>> {
+        Some(self.load(pieces.to_vec()))
     }
 
     /// After a change the service belongs to the next group, so this one saves no further checkpoint.

@@ -1,4 +1,6 @@
 //! Fetches the founding state of a membership from its members and those of the one before, from all at once.
+//!
+//! A member that has missed the change takes the chunks that it has from the present state of its own service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -8,12 +10,14 @@ use anyhow::bail;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use mod_smart::Manifest;
-use mod_smart::checkpoint::split_state;
+use mod_smart::checkpoint::ChunkedState;
 use service_protocol::executor::Image;
 use service_protocol::membership::Member;
 use service_protocol::message::{ToClient, ToMember};
 use service_protocol::succession::Lineage;
 
+use super::execution::{Execution, Job};
+use super::store::image_of;
 use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::Link;
@@ -22,13 +26,21 @@ use crate::link::Link;
 ///
 /// # Errors
 /// This release cannot read it.
-pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey) -> Result<Image, Error> {
+pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey, execution: &Execution) -> Result<Image, Error> {
     let number = lineage.newest().number();
     let members = lineage.previous().into_iter().chain([lineage.newest()]).flat_map(|it| it.members());
     let helpers: BTreeMap<_, _> = members.filter(|it| it.key != key.public()).map(|it| (it.key, it)).collect();
     let manifest = believed_manifest(lineage, helpers.values().copied(), key).await;
-    tracing::info!(membership = number, bytes = manifest.bytes(), "fetching the state with which it begins");
-    let download = Mutex::new(Download { missing: (0..manifest.chunks() as u32).collect(), ..Download::default() });
+    let download = Download::new(&manifest, execution).await?;
+    let (chunks_here, chunks_to_fetch) = (download.chunks.len(), download.missing.len());
+    tracing::info!(
+        membership = number,
+        bytes = manifest.bytes(),
+        chunks_here,
+        chunks_to_fetch,
+        "fetching the state with which it begins"
+    );
+    let download = Mutex::new(download);
     let from = async |helper: &Member| {
         while let Err(error) = download_from(helper, key, (number, &manifest), &download).await {
             tracing::debug!(member = helper.id, "no chunk of the founding state: {error:#}");
@@ -38,8 +50,7 @@ pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey) -> Result<Image, E
     // A helper's task ends only when nothing is missing.
     helpers.values().copied().map(&from).collect::<FuturesUnordered<_>>().next().await;
     let chunks = download.into_inner().unwrap_or_else(PoisonError::into_inner).chunks;
-    let (_, state) = split_state(chunks.into_values().collect::<Vec<_>>().concat().into()).map_err(Error::node)?;
-    Image::decode(vec![state]).map_err(Error::node)
+    image_of(chunks.into_values().collect())
 }
 
 async fn believed_manifest<'a>(
@@ -77,6 +88,22 @@ struct Download {
 }
 
 impl Download {
+    /// Begins with the chunks that the service has already.
+    async fn new(manifest: &Manifest, execution: &Execution) -> Result<Self, Error> {
+        let image = execution.ask(|answer| Job::Image { membership: None, answer }).await?;
+        let digests = manifest.digests().iter().copied().collect();
+        let search = move || Some(ChunkedState::new(&Bytes::new(), &image?.encode(), None).ok()?.find(&digests));
+        let found = tokio::task::spawn_blocking(search).await.map_err(Error::node)?.unwrap_or_default();
+        let mut download = Self::default();
+        for (index, digest) in (0..).zip(manifest.digests()) {
+            match found.get(digest) {
+                Some(chunk) => drop(download.chunks.insert(index, chunk.clone())),
+                None => _ = download.missing.insert(index),
+            }
+        }
+        Ok(download)
+    }
+
     /// The missing chunks in turn. So the last ones are asked of several helpers, and a slow one holds nothing up.
     fn next(&mut self) -> Option<u32> {
         self.last_asked = *self.missing.range(self.last_asked + 1..).next().or(self.missing.first())?;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{Event, InstanceId, ReplicaId};
+use replica_host::Faults;
 use replica_host::disk::DirDisk;
-use replica_host::journal::Durability;
+use replica_host::journal::{Durability, Format};
 use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
@@ -16,8 +17,6 @@ use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{self, CHECKPOINTS, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
-use replica_host::{Application as _, Faults};
-use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -25,6 +24,7 @@ use tokio::time::Instant;
 use super::application::{Answers, Fault, Hosted, Rules};
 use super::execution::{Execution, Job};
 use super::peers::Peers;
+use super::store::Beginning;
 use crate::error::Error;
 use crate::key::{SecretKey, contact, pin};
 
@@ -80,7 +80,7 @@ impl Replica {
         host: &Host,
         (membership, me): (&Membership, ReplicaId),
         dir: PathBuf,
-        founding: Option<Image>,
+        founding: Option<Beginning>,
     ) -> Result<Self, Error> {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
         let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
@@ -124,15 +124,16 @@ impl Replica {
             snapshot: None,
             reading_due: Instant::now(),
         };
-        let make = |checkpoint: Option<Bytes>| {
+        let make = |checkpoint: Option<Vec<Bytes>>| {
             let mut hosted = hosted.clone();
-            match checkpoint {
-                Some(checkpoint) => hosted.restore(checkpoint)?,
-                None => founding.iter().for_each(|image| host.execution.send(Job::Restore(image.clone()))),
+            match (checkpoint, &founding) {
+                (Some(pieces), _) => hosted.load(pieces)?,
+                (None, Some(founding)) => host.execution.send(Job::Restore(founding.image()?)),
+                (None, None) => {}
             }
             Ok(hosted)
         };
-        let handle = replica::start(setup, make).await.map_err(Error::node)?;
+        let handle = replica::start_from_pieces(setup, Format::Plain, make).await.map_err(Error::node)?;
         let (membership, accepted) = (membership.clone(), hosted.accepted);
         let group = Arc::new(Group { membership, keyring, inbox: handle.inbox, status: handle.status, accepted });
         Ok(Self { group, dir, faults, links })

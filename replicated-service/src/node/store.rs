@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mod_smart::checkpoint::split_chunks;
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::disk::{DirDisk, Disk as _, unknown_format};
@@ -29,6 +30,31 @@ pub(super) struct Founding {
     pub(super) membership: u64,
     pub(super) manifest: Manifest,
     checkpoints: CheckpointStore,
+}
+
+/// The state with which a membership begins.
+pub(super) enum Beginning {
+    InMemory(Image),
+    /// It is read only if the replica has no checkpoint. Otherwise a start would hold two states.
+    Stored(Arc<Founding>),
+}
+
+impl Beginning {
+    /// The state. This may block.
+    pub(super) fn image(&self) -> Result<Image, Error> {
+        let founding = match self {
+            Self::InMemory(image) => return Ok(image.clone()),
+            Self::Stored(founding) => founding,
+        };
+        let chunks = (0..).map_while(|index| founding.checkpoints.read_chunk(INSTANCE, index).transpose());
+        image_of(chunks.collect::<Result<_, _>>().map_err(Error::node)?)
+    }
+}
+
+/// Decodes the chunks of a founding state, whose memory its pages keep.
+pub(super) fn image_of(chunks: Vec<Bytes>) -> Result<Image, Error> {
+    let (_, pieces) = split_chunks(chunks).map_err(Error::node)?;
+    Image::decode(pieces).map_err(Error::node)
 }
 
 impl Founding {
@@ -86,32 +112,29 @@ impl Store {
     }
 
     /// The founding state of this membership, unless it is missing or damaged.
-    pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<(Founding, Image)>, Error> {
+    pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<Founding>, Error> {
         if !self.founding_dir(membership).exists() {
             return Ok(None);
         }
-        let (checkpoints, opened) = self.open_founding(membership)?;
-        let Some(found) = opened.newest else { return Ok(None) };
-        let image = Image::decode(vec![found.checkpoint.application]).map_err(Error::node)?;
-        Ok(Some((Founding { membership: membership.number(), manifest: found.manifest, checkpoints }, image)))
+        let (checkpoints, manifest) = self.open_founding(membership)?;
+        Ok(manifest.map(|manifest| Founding { membership: membership.number(), manifest, checkpoints }))
     }
 
     pub(super) fn write_founding(&self, image: &Image) -> Result<Founding, Error> {
         let (checkpoints, _) = self.open_founding(image.membership())?;
         let checkpoint = SharedCheckpoint { instance: INSTANCE, sessions: Bytes::new(), application: image.encode() };
         let manifest = checkpoints.save_shared(&checkpoint).map_err(Error::node)?;
-        // Opened again, so that the store does not keep the state in memory to compare the next one with.
-        drop(checkpoints);
-        let (checkpoints, _) = self.open_founding(image.membership())?;
+        checkpoints.release_memory();
         Ok(Founding { membership: image.membership().number(), manifest, checkpoints })
     }
 
-    fn open_founding(
-        &self,
-        membership: &Membership,
-    ) -> Result<(CheckpointStore, replica_host::checkpoint::Opened), Error> {
+    /// Verifies the stored state, if there is one, and keeps only its manifest.
+    fn open_founding(&self, membership: &Membership) -> Result<(CheckpointStore, Option<Manifest>), Error> {
         let disk = DirDisk::open_shared(self.founding_dir(membership)).map_err(Error::node)?;
-        CheckpointStore::open(Arc::new(disk), membership.view().group()).map_err(Error::node)
+        let (checkpoints, opened, _) =
+            CheckpointStore::open_shared(Arc::new(disk), membership.view().group()).map_err(Error::node)?;
+        checkpoints.release_memory();
+        Ok((checkpoints, opened.newest.map(|found| found.manifest)))
     }
 
     fn founding_dir(&self, membership: &Membership) -> PathBuf {

@@ -26,7 +26,7 @@ use super::execution::{Execution, Job};
 use super::group::{Host, Replica, wait_until_released};
 use super::peers::Peers;
 use super::shared::Shared;
-use super::store::{FOUNDING, GROUP, Store};
+use super::store::{Beginning, FOUNDING, GROUP, Store};
 use super::{NodeConfig, founding, session};
 use crate::error::Error;
 use crate::key::{SecretKey, key_in};
@@ -107,15 +107,15 @@ impl Supervisor {
         let (newest, previous) = (lineage.newest(), lineage.previous());
         let founding = self.load_founding(newest).await?;
         let is_founded = founding.is_some();
-        if let Some(image) = founding {
-            self.begin(image).await?;
+        if let Some(founding) = founding {
+            self.begin(newest, founding).await?;
         }
         let number = newest.number();
         self.remove_before(GROUP, number.saturating_sub(1)).await?;
         if let Some(previous) = previous.filter(|previous| self.store.group_dir(previous.number()).exists()) {
-            let image = if is_founded { None } else { self.load_founding(previous).await? };
-            if is_founded || image.is_some() {
-                self.retiring = self.start_replica(previous, image).await?;
+            let founding = if is_founded { None } else { self.load_founding(previous).await? };
+            if is_founded || founding.is_some() {
+                self.retiring = self.start_replica(previous, founding).await?;
             }
         }
         self.shared.host.execution.ask(Job::Flush).await?;
@@ -123,16 +123,18 @@ impl Supervisor {
     }
 
     /// The first membership begins with the service as it was given, so nothing may have been executed yet.
-    async fn load_founding(&self, membership: &Membership) -> Result<Option<Image>, Error> {
+    async fn load_founding(&self, membership: &Membership) -> Result<Option<Beginning>, Error> {
         if membership.number() == 0 {
-            return self.shared.host.execution.ask(|answer| Job::Image { membership: None, answer }).await;
+            let image = self.shared.host.execution.ask(|answer| Job::Image { membership: None, answer }).await?;
+            return Ok(image.map(Beginning::InMemory));
         }
         let membership = membership.clone();
-        let Some((founding, image)) = self.store.blocking(move |store| store.read_founding(&membership)).await? else {
+        let Some(founding) = self.store.blocking(move |store| store.read_founding(&membership)).await? else {
             return Ok(None);
         };
-        self.shared.founding.send_replace(Some(Arc::new(founding)));
-        Ok(Some(image))
+        let founding = Arc::new(founding);
+        self.shared.founding.send_replace(Some(Arc::clone(&founding)));
+        Ok(Some(Beginning::Stored(founding)))
     }
 
     fn listen(&mut self, listener: Listener) -> Result<(), Error> {
@@ -180,7 +182,7 @@ impl Supervisor {
             error = execution.ended() => Err(error),
             error = failed => Err(error),
             image = execution.changed() => Ok(Event::Founded(image)),
-            image = founding::fetch(&lineage, key), if is_waiting => image.map(Event::Founded),
+            image = founding::fetch(&lineage, key, execution), if is_waiting => image.map(Event::Founded),
             next = replaced(lineage.newest(), shared) => Ok(Event::Replaced(next)),
             // Not meanwhile: it would start the download again, and the old replica may yet reach the change itself.
             () = retired, if !is_waiting => Ok(Event::Retired),
@@ -206,7 +208,7 @@ impl Supervisor {
         self.shared.founding.send_replace(Some(Arc::new(founding)));
         self.adopt(&next).await?;
         self.remove_before(FOUNDING, next.number()).await?;
-        self.begin(image).await
+        self.begin(&next, Beginning::InMemory(image)).await
     }
 
     /// Makes a membership the newest, if it is new. Without the stored lineage, a node that has removed a group's folder
@@ -228,22 +230,26 @@ impl Supervisor {
     }
 
     /// Starts the replica of the newest membership, if that names this node.
-    async fn begin(&mut self, founding: Image) -> Result<(), Error> {
-        let (membership, execution) = (founding.membership().clone(), Arc::clone(&self.shared.host.execution));
+    async fn begin(&mut self, membership: &Membership, founding: Beginning) -> Result<(), Error> {
+        let execution = Arc::clone(&self.shared.host.execution);
         if membership.replica_of(self.shared.host.key.public()).is_none() {
             // So that the retiring replica executes nothing. A node that was never a member has no use for the state.
             if membership.number() > 0 {
-                execution.send(Job::Restore(founding));
+                execution.send(Job::Restore(self.store.blocking(move |_| founding.image()).await?));
             }
             return Ok(());
         }
-        self.current = self.start_replica(&membership, Some(founding)).await?;
+        self.current = self.start_replica(membership, Some(founding)).await?;
         self.shared.group.send_replace(self.current.as_ref().map(|replica| Arc::clone(&replica.group)));
         execution.send(Job::Recovered { membership: membership.number() });
         Ok(())
     }
 
-    async fn start_replica(&self, membership: &Membership, founding: Option<Image>) -> Result<Option<Replica>, Error> {
+    async fn start_replica(
+        &self,
+        membership: &Membership,
+        founding: Option<Beginning>,
+    ) -> Result<Option<Replica>, Error> {
         let (host, dir) = (&self.shared.host, self.store.group_dir(membership.number()));
         let Some(me) = membership.replica_of(host.key.public()) else { return Ok(None) };
         let started = Replica::start(host, (membership, me), dir.clone(), founding).await;

@@ -6,6 +6,7 @@ mod calls;
 mod counter;
 mod examples;
 mod files;
+mod large_state;
 #[allow(dead_code, reason = "the tests call `run` in the place of `main`")]
 #[path = "../../examples/map.rs"]
 mod map;
