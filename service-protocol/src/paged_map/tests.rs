@@ -107,6 +107,16 @@ fn small_writes_beside_a_huge_entry_do_not_copy_it() {
     assert_eq!(new_pages(&before, &map.snapshot()), 2);
 }
 
+/// Members of different releases must have equal pages.
+#[test]
+fn the_bytes_and_the_ends_of_pages_stay_as_released() {
+    assert_eq!(filled(1, 2).snapshot().to_bytes()[..], [0, 0, 0, 4, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]);
+    let mut map = filled(3000, 1000);
+    (0..3000_u32).filter(|key| key % 7 < 3).for_each(|key| drop(map.remove(key.to_be_bytes())));
+    let ends = sizes(&map).into_iter().fold(0_u64, |sum, bytes| sum.wrapping_mul(31).wrapping_add(bytes as u64));
+    assert_eq!((sizes(&map).len(), ends), (158, 17939957781675819100));
+}
+
 #[test]
 fn a_state_of_something_else_is_refused_and_changes_nothing() {
     let (mut map, pages) = (filled(3, 1), filled(300, 200).snapshot().into_pages());
