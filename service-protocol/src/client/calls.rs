@@ -102,11 +102,10 @@ impl Calls {
         self.resend(serving, membership.number(), outputs);
     }
 
-    /// Sends the request to those of these members that have not replied.
+    /// Sends the request, also to members that have replied: it may take them to say that the session has ended.
     pub(super) fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
-        if let Some(Flight { request: Some(request), replies, .. }) = &self.flight {
-            let silent = members.iter().filter(|member| !replies.heard().contains(*member)).collect();
-            outputs.push(Output::Send(silent, ToMember::Request { membership, request: request.clone() }));
+        if let Some(Flight { request: Some(request), .. }) = &self.flight {
+            outputs.push(Output::Send(members, ToMember::Request { membership, request: request.clone() }));
         }
     }
 
@@ -142,6 +141,12 @@ impl Calls {
             flight.call.number == number && view.is_believable(flight.replies.add(member, &outcome))
         };
         let Some(Flight { call, tickets, .. }) = self.flight.take_if(is_believed) else { return };
+        // This may be the reply to an earlier request. If no member has the last one, the session has a gap at which
+        // its window would stop.
+        if call.repeated_since.is_some() {
+            self.credentials.session = self.credentials.session.next();
+            self.begin_session();
+        }
         let results = match Outcome::decode(outcome) {
             Ok(Outcome::Results(results)) => results,
             Ok(Outcome::Forgotten) | Err(_) => vec![Err(Failure::Forgotten); tickets.len()],

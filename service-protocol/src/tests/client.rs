@@ -99,3 +99,27 @@ fn one_member_can_neither_end_a_session_nor_lead_the_client_away_and_a_repeated_
     assert_eq!(hear(&mut client, &[2], &status(0, Some(next.clone())))[0], Output::Moved(next));
     assert_eq!(sent(&hear(&mut client, &[0], &status(1, None))).unwrap().1, call);
 }
+
+/// Otherwise the session's window waits for the missing request, and the client hangs 4,096 calls later.
+#[test]
+fn a_request_that_no_member_has_got_leaves_no_gap_in_a_session() {
+    let mut client = connected();
+    client.invoke(1, execute("a"));
+    client.poll(Time(0));
+    let moved = hear(&mut client, &[0, 1], &status(0, Some(membership().next().build().unwrap())));
+    let (session_of_the_lost_request, _) = sent(&moved).unwrap();
+    assert_eq!(hear(&mut client, &[0, 1], &reply(1, &["done before"])), [Output::Done(1, Ok(text("done before")))]);
+    client.invoke(2, execute("b"));
+    assert!(sent(&hear(&mut client, &[0, 1], &status(1, None))).unwrap().0 > session_of_the_lost_request);
+}
+
+#[test]
+fn a_request_without_a_result_is_sent_again_to_members_that_have_replied_too() {
+    let mut client = connected();
+    client.invoke(1, execute("a"));
+    client.poll(Time(0));
+    hear(&mut client, &[0], &reply(1, &["true"]));
+    hear(&mut client, &[1], &ToClient::Reply { number: 1, outcome: Outcome::Forgotten.encode() });
+    let outputs = client.poll(client.deadline());
+    assert!(matches!(outputs[..], [Output::Send(members, ToMember::Request { .. })] if members.len() == 4));
+}
