@@ -145,6 +145,14 @@ impl Operation {
         }
     }
 
+    /// A change fills a call, so nothing follows it. A call of thousands would take seconds to check.
+    fn read_all(reader: &mut Reader) -> Result<Vec<Self>, CodecError> {
+        reader.list(CALL_OPERATIONS_MAX, 1, |reader| match Self::read(reader)? {
+            Self::Change(_) if reader.left() > 0 => Err(CodecError::Trailing(reader.left())),
+            operation => Ok(operation),
+        })
+    }
+
     fn read(reader: &mut Reader) -> Result<Self, CodecError> {
         match reader.u8()? {
             1 => read_operation(reader).map(Self::Execute),
@@ -206,7 +214,7 @@ impl Command {
                 introduction: Introduction::read(&mut reader)?,
                 number: reader.u64()?,
                 repeated_since: if reader.bool()? { Some(reader.u64()?) } else { None },
-                operations: reader.list(CALL_OPERATIONS_MAX, 1, Operation::read)?,
+                operations: Operation::read_all(&mut reader)?,
             }),
             2 => Self::Reading(Reading {
                 member: ReplicaId(reader.u16()?),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::quorum::REPLICAS_MAX;
-use mod_smart::settings::GroupSettings;
+use mod_smart::settings::{GroupSettings, WrittenSettings};
 use mod_smart::{GroupId, Limits, ReplicaId, View};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -170,7 +170,8 @@ impl Membership {
             clients: keys(reader)?.into_iter().collect(),
             any_client: reader.bool()?,
             checkpoint_interval: reader.u64()?,
-            ordering: GroupSettings::decode(reader)?,
+            // Decoding alone does not check them.
+            ordering: WrittenSettings::from(GroupSettings::decode(reader)?).try_into().map_err(|_| INVALID)?,
             members: reader.list(REPLICAS_MAX, 40, member)?,
         };
         terms.build().map_err(|_| INVALID)
@@ -274,7 +275,8 @@ impl MembershipBuilder {
         require(!self.ordering.is_tentative(), "a service cannot undo an operation, so tentative must be off".into())?;
         for (at, Member { id, address, key }) in self.members.iter().enumerate() {
             require(is_address(address), format!("the address of member {id} is not host:port: {address:?}"))?;
-            for other in &self.members[..at] {
+            let is_alike = |other: &&Member| other.id == *id || other.key == *key || other.address == *address;
+            if let Some(other) = self.members[..at].iter().find(is_alike) {
                 require(other.id != *id, format!("two members have the id {id}"))?;
                 require(other.key != *key, format!("members {} and {id} have the same key", other.id))?;
                 require(other.address != *address, format!("members {} and {id} have the same address", other.id))?;

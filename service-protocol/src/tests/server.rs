@@ -1,6 +1,7 @@
 //! What a member executes, remembers and answers.
 
 use bytes::Bytes;
+use mod_smart::settings::WrittenSettings;
 use mod_smart::{Client, FrontendId, InstanceId, ReplicaId, Request, RequestId, Sequence, SessionId};
 
 use super::{ADMINISTRATOR, Key, Keys, USER, membership, text};
@@ -224,4 +225,19 @@ fn an_image_has_the_same_pages_however_it_is_cut_and_changed_bytes_never_panic()
             drop((ToMember::decode(bytes.clone()), ToClient::decode(bytes)));
         }
     }
+}
+
+#[test]
+fn a_call_holds_one_change_at_most_and_its_settings_are_checked() {
+    let check = |request: &Request| validate(request, &membership(), &Keys, &mut None);
+    let settings = WrittenSettings { window: Some(23), ..WrittenSettings::default() };
+    let change = Operation::Change(membership().next().ordering(settings.try_into().unwrap()).build().unwrap());
+    let good = call_of(&USER, (1, 1, None), vec![Operation::Execute(text("x")), change.clone()]);
+    assert_eq!(check(&good), Ok(()));
+    assert!(matches!(check(&call_of(&USER, (1, 1, None), vec![change; 2])), Err(Invalid::Malformed(_))));
+
+    let mut without_window = good.body.to_vec();
+    let window = without_window.windows(8).position(|bytes| bytes == 23_u64.to_be_bytes()).unwrap();
+    without_window[window + 7] = 0;
+    assert!(matches!(check(&Request { body: without_window.into(), ..good }), Err(Invalid::Malformed(_))));
 }
