@@ -82,7 +82,7 @@ impl<S: Service> Executor<S> {
         instance: InstanceId,
         requests: impl IntoIterator<Item = &'a Request>,
         mut on_reading: impl FnMut(mod_smart::ReplicaId),
-        replies: &mut Vec<(Peer, ToClient)>,
+        replies: &mut impl Extend<(Peer, ToClient)>,
     ) {
         let number = self.membership().number();
         self.head.delivered = instance;

@@ -43,8 +43,11 @@ pub struct Query {
     pub operation: Bytes,
 }
 
+/// A message for a client. One decision can release thousands of large ones, so a host should send each as it comes.
+pub type Message = (Peer, ToClient);
+
 /// Messages for clients.
-pub type Messages = Vec<(Peer, ToClient)>;
+pub type Messages = Vec<Message>;
 
 impl<S: Service> Server<S> {
     /// A server that has yet to be [restored](Self::restore).
@@ -95,7 +98,7 @@ impl<S: Service> Server<S> {
     ///
     /// # Errors
     /// The service cannot read it.
-    pub fn restore(&mut self, image: Image, messages: &mut Messages) -> Result<(), BadState> {
+    pub fn restore(&mut self, image: Image, messages: &mut impl Extend<Message>) -> Result<(), BadState> {
         let (here, there) = (self.membership().number(), image.membership().number());
         let is_same = here == there && self.executor.delivered() == image.delivered();
         if self.is_restored && (there < here || is_same) {
@@ -121,7 +124,7 @@ impl<S: Service> Server<S> {
         membership: u64,
         instance: InstanceId,
         requests: impl IntoIterator<Item = &'a Request>,
-        messages: &mut Messages,
+        messages: &mut impl Extend<Message>,
     ) -> bool {
         if !self.is_in(membership) {
             return false;
@@ -146,21 +149,21 @@ impl<S: Service> Server<S> {
     ///
     /// `accepted` is the highest instance in which the replica of that membership had sent an ACCEPT in this run when
     /// the query arrived. It is `None` if the replica does not run, or has lost its votes with its disk.
-    pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut Messages) {
+    pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut impl Extend<Message>) {
         let may_ask = self.is_in(query.membership) && self.membership().admits(query.peer.client);
         let has_room = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
         match accepted.zip(self.accepted_before).map(|(accepted, before)| accepted.max(before)) {
-            Some(awaited) if may_ask && awaited <= self.executor.delivered() => messages.push(self.answer(query)),
+            Some(awaited) if may_ask && awaited <= self.executor.delivered() => messages.extend([self.answer(query)]),
             Some(awaited) if may_ask && has_room => {
                 self.waiting_bytes += query.bytes();
                 self.waiting.push_back((awaited, query));
             }
-            _ => messages.push(query.answer(None)),
+            _ => messages.extend([query.answer(None)]),
         }
     }
 
     /// Answers the queries whose wait is over, after the state has moved on from one of this membership.
-    fn advance(&mut self, membership: u64, messages: &mut Messages) {
+    fn advance(&mut self, membership: u64, messages: &mut impl Extend<Message>) {
         let has_changed = !self.is_in(membership);
         if has_changed {
             (self.accepted_before, self.clocks) = (None, Voters::NONE);
@@ -169,11 +172,11 @@ impl<S: Service> Server<S> {
             && let Some((_, query)) = self.waiting.pop_front()
         {
             self.waiting_bytes -= query.bytes();
-            messages.push(if has_changed { query.answer(None) } else { self.answer(query) });
+            messages.extend([if has_changed { query.answer(None) } else { self.answer(query) }]);
         }
     }
 
-    fn answer(&self, query: Query) -> (Peer, ToClient) {
+    fn answer(&self, query: Query) -> Message {
         query.answer(self.executor.query(query.operation.clone()).ok())
     }
 }
@@ -184,7 +187,7 @@ impl Query {
         self.operation.len() + 256
     }
 
-    fn answer(&self, result: Option<Bytes>) -> (Peer, ToClient) {
+    fn answer(&self, result: Option<Bytes>) -> Message {
         (self.peer, ToClient::Answer { id: self.id, result })
     }
 }

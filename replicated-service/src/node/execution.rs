@@ -9,7 +9,7 @@ use replica_host::work_pool::ClientRoom;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
-use service_protocol::server::{Messages, Query, Server};
+use service_protocol::server::{Query, Server};
 use service_protocol::service::{BadState, Service};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
@@ -140,13 +140,11 @@ impl Execution {
 fn run<S: Service>(
     mut server: Server<S>,
     queue: &mpsc::Receiver<Job>,
-    peers: &Peers,
+    mut peers: &Peers,
     progress: &Progress,
 ) -> Result<(), BadState> {
-    let mut messages = Messages::new();
     for job in queue.iter().take_while(|_| !progress.is_stopping.load(Ordering::Relaxed)) {
-        let has_changed = perform(&mut server, job, &mut messages)?;
-        messages.drain(..).for_each(|(peer, message)| peers.send(peer, &message));
+        let has_changed = perform(&mut server, job, &mut peers)?;
         let number = server.membership().number();
         let serving = server.is_serving().then_some(number);
         progress.calls.store(server.calls(), Ordering::Relaxed);
@@ -162,7 +160,7 @@ fn run<S: Service>(
 }
 
 /// Returns whether the job has changed the membership.
-fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut Messages) -> Result<bool, BadState> {
+fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut &Peers) -> Result<bool, BadState> {
     match job {
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));

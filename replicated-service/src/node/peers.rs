@@ -30,9 +30,9 @@ impl Peers {
         Place { peers: self, peer, outbox }
     }
 
-    /// A client that misses a message asks again.
-    pub(super) fn send(&self, peer: Peer, message: &ToClient) {
-        let outbox = self.lock().get(&peer).cloned();
+    /// A client that misses a message asks again. One that does not read gets nothing encoded.
+    fn send(&self, peer: Peer, message: &ToClient) {
+        let outbox = self.lock().get(&peer).cloned().filter(|outbox| outbox.bytes() < OUTBOX_BYTES_MAX);
         outbox.into_iter().for_each(|outbox| _ = outbox.push(frame(&message.encode())));
     }
 
@@ -44,6 +44,13 @@ impl Peers {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Peer, Arc<Outbox>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Sends each message at once, so that only the bounded outboxes hold results.
+impl Extend<(Peer, ToClient)> for &Peers {
+    fn extend<I: IntoIterator<Item = (Peer, ToClient)>>(&mut self, messages: I) {
+        messages.into_iter().for_each(|(peer, message)| self.send(peer, &message));
     }
 }
 
