@@ -91,7 +91,7 @@ impl<S: Service> Server<S> {
     /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.membership().view().is_believable(self.clocks)
+        self.membership().view().is_any_correct(self.clocks)
     }
 
     /// Goes on from an image, unless that is of an earlier membership.

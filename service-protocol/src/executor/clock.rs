@@ -32,8 +32,12 @@ impl Clock {
         // Not the last one: a faulty member can order the old readings of others again.
         let highest = self.readings.entry(reading.member).or_default();
         *highest = reading.micros.max(*highest);
-        let reached = view.highest_believable(self.readings.iter().map(|(member, micros)| (*member, *micros)));
-        self.micros = self.micros.max(reached.unwrap_or_default());
+        // Also where members only crash: a clock may still be wrong, and the time never goes back.
+        let is_reached = |micros: &u64| {
+            view.is_any_correct(self.readings.iter().filter(|(_, it)| *it >= micros).map(|(it, _)| *it).collect())
+        };
+        let later = self.readings.values().copied().filter(|micros| *micros > self.micros);
+        self.micros = later.filter(is_reached).max().unwrap_or(self.micros);
     }
 
     pub(super) fn forget_members(&mut self) {

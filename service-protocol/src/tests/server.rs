@@ -1,7 +1,7 @@
 //! What a member executes, remembers and answers.
 
 use bytes::Bytes;
-use mod_smart::settings::WrittenSettings;
+use mod_smart::settings::{FaultModel, WrittenSettings};
 use mod_smart::{Client, FrontendId, InstanceId, ReplicaId, Request, RequestId, Sequence, SessionId};
 
 use super::{ADMINISTRATOR, Key, Keys, USER, membership, text};
@@ -240,4 +240,15 @@ fn a_call_holds_one_change_at_most_and_its_settings_are_checked() {
     let window = without_window.windows(8).position(|bytes| bytes == 23_u64.to_be_bytes()).unwrap();
     without_window[window + 7] = 0;
     assert!(matches!(check(&Request { body: without_window.into(), ..good }), Err(Invalid::Malformed(_))));
+}
+
+#[test]
+fn one_wrong_clock_does_not_set_the_time_where_members_only_crash() {
+    let settings = WrittenSettings { fault_model: Some(FaultModel::Crash), ..WrittenSettings::default() };
+    let crash_only = membership().next().ordering(settings.try_into().unwrap()).build().unwrap();
+    let mut member = Member::from(Server::new(Log::default(), crash_only).image());
+    member.deliver(1, &[reading(3, u64::MAX)]);
+    assert!(!member.0.is_serving(), "it has no time yet");
+    member.deliver(2, &[reading(0, 10)]);
+    assert_eq!((member.0.is_serving(), member.execute(call(1, 1, None, "time"))), (true, result("10")));
 }
