@@ -118,8 +118,8 @@ impl Successor {
         self.of.view().is_believable(self.claims.add(member, next)).then(|| next.clone())
     }
 
-    /// Whether so many members know their successor that `f + 1` correct ones do. Until then the old group keeps
-    /// running, so that those that lag can still decide the change.
+    /// Whether so many members know their successor that `f + 1` correct ones do. Until then, and until the successor
+    /// [has begun](has_begun), the old group keeps running, so that those that lag can still decide the change.
     #[must_use]
     pub fn is_widely_known(&self) -> bool {
         self.of.view().is_all_correct(self.claims.heard())
@@ -130,4 +130,11 @@ impl Successor {
 #[must_use]
 pub fn can_begin(membership: &Membership, running: Voters) -> bool {
     membership.view().is_founding_quorum(running)
+}
+
+/// Whether a membership has begun, if these of its members say that they serve. Only then do enough members have its
+/// founding state: an old member may know of the change by hearsay, and need the old group to reach that state.
+#[must_use]
+pub fn has_begun(membership: &Membership, serving: Voters) -> bool {
+    membership.view().is_believable(serving)
 }

@@ -69,7 +69,8 @@ impl Store {
         Ok(Self(Arc::new(DirDisk::open(dir).map_err(Error::node)?)))
     }
 
-    /// The stored lineage, checked against the membership that the node was given. A newer one replaces it.
+    /// The stored lineage, checked against the membership that the node was given. A newer one replaces it, but
+    /// is not stored: it may be an operator's mistake, and the next start must then be able to go back.
     pub(super) fn lineage(&self, given: &Membership) -> Result<Lineage, Error> {
         let mut lineage = self.read_lineage()?.unwrap_or_else(|| Lineage::new(given.clone()));
         let is_same = lineage.get(given.number()).is_none_or(|stored| stored == given);
@@ -83,7 +84,7 @@ impl Store {
         if given.number() > lineage.newest().number() && !lineage.extend(given) {
             lineage = Lineage::new(given.clone());
         }
-        self.write_lineage(&lineage).map(|()| lineage)
+        Ok(lineage)
     }
 
     fn read_lineage(&self) -> Result<Option<Lineage>, Error> {

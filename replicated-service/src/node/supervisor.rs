@@ -1,11 +1,13 @@
 //! Takes a node from one membership to the next: it stores the founding state, starts a replica, and retires the last.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{join, select};
 use futures::stream::{self, Stream, StreamExt as _};
-use mod_smart::ReplicaId;
+use mod_smart::{ReplicaId, Voters};
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::{
     Acceptors, FRONTEND_PLACES, Listener, ListenerHandle, ListenerLimits, MESH_CONNECTIONS_MAX, Priority, Security,
@@ -17,7 +19,7 @@ use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 use service_protocol::message::Status;
 use service_protocol::service::Service;
-use service_protocol::succession::{Lineage, Successor};
+use service_protocol::succession::{Lineage, Successor, has_begun};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -108,14 +110,19 @@ impl Supervisor {
         let founding = self.load_founding(newest).await?;
         let is_founded = founding.is_some();
         if let Some(founding) = founding {
+            self.confirm().await?;
             self.begin(newest, founding).await?;
         }
-        let number = newest.number();
-        self.remove_before(GROUP, number.saturating_sub(1)).await?;
         if let Some(previous) = previous.filter(|previous| self.store.group_dir(previous.number()).exists()) {
             let founding = if is_founded { None } else { self.load_founding(previous).await? };
             if is_founded || founding.is_some() {
-                self.retiring = self.start_replica(previous, founding).await?;
+                match self.start_replica(previous, founding).await {
+                    // A crash may have left half of its folder, and this node does not need it.
+                    Err(error) if is_founded => {
+                        tracing::warn!(%error, "the replica of the last membership has ended early")
+                    }
+                    started => self.retiring = started?,
+                }
             }
         }
         self.shared.host.execution.ask(Job::Flush).await?;
@@ -172,10 +179,12 @@ impl Supervisor {
         let retired = async {
             let Some(replica) = retiring else { return std::future::pending().await };
             let membership = replica.group.membership.clone();
-            tokio::select! {
-                () = widely_replaced(&membership, key) => {}
-                error = replica.failed() => tracing::warn!(%error, "the replica of the last membership has ended early"),
-            }
+            let failed = async {
+                let error = replica.failed().await;
+                tracing::warn!(%error, "the replica of the last membership has ended early");
+            };
+            // Its folder may hold the only copy of the state until the next membership has begun.
+            join(select(pin!(widely_replaced(&membership, key)), pin!(failed)), begun(lineage.newest(), key)).await;
         };
         tokio::select! {
             biased;
@@ -206,7 +215,11 @@ impl Supervisor {
         // Before the lineage, so that this node has the state as soon as it tells of the change.
         let (founding, image) = self.store.blocking(|store| Ok((store.write_founding(&image)?, image))).await?;
         self.shared.founding.send_replace(Some(Arc::new(founding)));
-        self.adopt(&next).await?;
+        if next == *lineage.newest() {
+            self.confirm().await?;
+        } else {
+            self.adopt(&next).await?;
+        }
         self.remove_before(FOUNDING, next.number()).await?;
         self.begin(&next, Beginning::InMemory(image)).await
     }
@@ -227,6 +240,14 @@ impl Supervisor {
         self.shared.group.send_replace(None);
         self.shared.lineage.send_replace(lineage);
         self.remove_before(GROUP, next.number() - 1).await
+    }
+
+    /// Stores the newest membership once it is known to be real: the node may only have been started with it.
+    async fn confirm(&self) -> Result<(), Error> {
+        let lineage = self.lineage();
+        let previous = lineage.newest().number().saturating_sub(1);
+        self.store.blocking(move |store| store.write_lineage(&lineage)).await?;
+        self.remove_before(GROUP, previous).await
     }
 
     /// Starts the replica of the newest membership, if that names this node.
@@ -263,6 +284,7 @@ impl Supervisor {
         if let Some(replica) = self.retiring.take() {
             replica.stop().await;
         }
+        self.confirm().await?;
         self.remove_before(GROUP, self.lineage().newest().number()).await
     }
 
@@ -296,7 +318,7 @@ async fn replaced(membership: &Membership, shared: &Shared) -> Membership {
         progressed.is_some_and(|at| at.elapsed() < STALL)
     };
     let (mut successor, mut statuses) =
-        (Successor::of(membership.clone()), statuses(membership, &shared.host.key, &is_deciding));
+        (Successor::of(membership.clone()), statuses(membership, &shared.host.key, names_next, &is_deciding));
     while let Some((member, status)) = statuses.next().await {
         if let Some(next) = successor.on_status(member, &status) {
             return next;
@@ -306,7 +328,8 @@ async fn replaced(membership: &Membership, shared: &Shared) -> Membership {
 }
 
 async fn widely_replaced(membership: &Membership, key: &SecretKey) {
-    let (mut successor, mut statuses) = (Successor::of(membership.clone()), statuses(membership, key, &|| false));
+    let (mut successor, mut statuses) =
+        (Successor::of(membership.clone()), statuses(membership, key, names_next, &|| false));
     while !successor.is_widely_known()
         && let Some((member, status)) = statuses.next().await
     {
@@ -314,17 +337,32 @@ async fn widely_replaced(membership: &Membership, key: &SecretKey) {
     }
 }
 
-/// Asks each member again and again, apart from the others, until it names a successor.
+async fn begun(membership: &Membership, key: &SecretKey) {
+    let (mut serving, mut statuses) = (Voters::NONE, statuses(membership, key, |status| status.is_serving, &|| false));
+    while !has_begun(membership, serving)
+        && let Some((member, _)) = statuses.next().await
+    {
+        serving.insert(member);
+    }
+}
+
+const fn names_next(status: &Status) -> bool {
+    status.next.is_some()
+}
+
+/// Asks each member again and again, apart from the others, until it gives the status that is awaited.
 fn statuses<'a>(
     membership: &'a Membership,
     key: &'a SecretKey,
+    is_awaited: fn(&Status) -> bool,
     is_paused: &'a (dyn Fn() -> bool + Sync),
 ) -> impl Stream<Item = (ReplicaId, Status)> + Unpin + 'a {
     let ask = move |(replica, member)| async move {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
             if !is_paused()
-                && let Ok(status @ Status { next: Some(_), .. }) = status_at(member, key, membership.number()).await
+                && let Ok(status) = status_at(member, key, membership.number()).await
+                && is_awaited(&status)
             {
                 return (replica, status);
             }

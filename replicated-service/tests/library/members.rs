@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use replicated_service::{Error, Failure, Node};
+use replicated_service::{Error, Failure, Node, NodeConfig, SecretKey};
 
 use crate::world::{Log, World, number, until};
 
@@ -77,8 +77,47 @@ async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_fille
 
     world.stop(3).await;
     let edited = world.group.membership().next().checkpoint_interval(5).build().unwrap();
-    let key = replicated_service::SecretKey::generate().unwrap();
-    let config = replicated_service::NodeConfig::new(edited, key, world.group.data_dir(3));
+    let key = SecretKey::generate().unwrap();
+    let config = NodeConfig::new(edited, key, world.group.data_dir(3));
     assert!(Node::start(config, Log::default()).await.unwrap_err().to_string().contains("membership 1 was edited"));
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_old_group_waits_for_the_new() {
+    let mut world = World::of(1, |membership| membership).await;
+    let (group, first) = (world.group.clone(), world.group.membership().clone());
+    let start_with = async |id, membership| {
+        let key = SecretKey::load(group.data_dir(id).with_extension("key")).unwrap();
+        Node::start(NodeConfig::new(membership, key, group.data_dir(id)), Log::default()).await.unwrap()
+    };
+    assert_eq!(world.client().await.invoke("x").await.unwrap(), "1");
+    world.stop(1).await;
+    let edited = first.next().any_client().build().unwrap();
+    for membership in [edited.next().build().unwrap(), edited] {
+        start_with(1, membership).await.stop().await;
+    }
+    world.start(1).await;
+    assert_eq!(world.nodes[&1].membership(), first);
+    let client = world.client().await;
+    assert_eq!(client.invoke("x").await.unwrap(), "2");
+
+    // With the new file the new member knows nobody who has the state.
+    let (config, second) = group.new_member(2, first.next().without_member(1)).unwrap();
+    let (second, old_folder) = (second.build().unwrap(), group.data_dir(1).join("group-0"));
+    let mistaken = start_with(2, second.clone()).await;
+    let (changed, ()) = tokio::join!(client.change_members(second.clone()), async {
+        until("the change is executed", || world.nodes[&1].membership() == second).await;
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        assert!(old_folder.exists(), "the new group has not begun");
+        mistaken.stop().await;
+        world.nodes.insert(2, Node::start(config, Log::default()).await.unwrap());
+    });
+    assert_eq!((changed, client.invoke("x").await), (Ok(()), Ok("3".into())));
+
+    until("the old group is gone", || !old_folder.exists()).await;
+    world.stop(1).await;
+    std::fs::write(&old_folder, "no replica starts from this").unwrap();
+    world.start(1).await;
     world.end().await;
 }
