@@ -17,7 +17,7 @@ use service_protocol::limits::OPERATION_BYTES_MAX;
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::{ToClient, ToMember};
 use service_protocol::outcome::Failure;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, RwLock, RwLockWriteGuard, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -42,6 +42,8 @@ pub(super) struct Driver {
     has_input: Notify,
     /// The bytes of operations that may be under way.
     room: Arc<Semaphore>,
+    /// Written by those that wait for room, in turn and until they have begun, so that no operation passes another.
+    queue: RwLock<()>,
     served: watch::Sender<(Membership, Voters)>,
 }
 
@@ -81,6 +83,7 @@ impl Driver {
             inner: Mutex::new(Inner { protocol, last_ticket: 0, waiters: BTreeMap::new(), links: BTreeMap::new() }),
             has_input: Notify::new(),
             room: Arc::new(Semaphore::new(UNDER_WAY_BYTES_MAX)),
+            queue: RwLock::new(()),
             served: watch::Sender::new((membership, Voters::NONE)),
         }
     }
@@ -101,11 +104,21 @@ impl Driver {
             return Err(Failure::OperationTooLarge.into());
         }
         // Without tokio's budget, which could let a later operation pass this one.
-        let room = Arc::clone(&self.room).acquire_many_owned((bytes + OVERHEAD_BYTES) as u32);
-        let room = tokio::task::unconstrained(room).await.map_err(Error::node)?;
+        let (room, turn) = tokio::task::unconstrained(self.room_for((bytes + OVERHEAD_BYTES) as u32)).await?;
         let (result, receiver) = oneshot::channel();
         let _asking = self.begin(work, Waiter { result, asked: None, _room: room })?;
+        drop(turn);
         receiver.await.map_err(|_| Error::Unreachable("the link to the member was lost".to_owned()))?
+    }
+
+    async fn room_for(&self, bytes: u32) -> Result<(OwnedSemaphorePermit, Option<RwLockWriteGuard<'_, ()>>), Error> {
+        if self.queue.try_read().is_ok()
+            && let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes)
+        {
+            return Ok((room, None));
+        }
+        let turn = self.queue.write().await;
+        Ok((Arc::clone(&self.room).acquire_many_owned(bytes).await.map_err(Error::node)?, Some(turn)))
     }
 
     fn begin(&self, work: Work, mut waiter: Waiter) -> Result<Option<Asking<'_>>, Error> {

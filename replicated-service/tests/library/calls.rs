@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures::future::join_all;
+use futures::FutureExt as _;
+use futures::future::{join, join_all};
 use replicated_service::{
     BoxFuture, Bytes, Caller, Client, ClientConfig, Direct, Error, Failure, FaultModel, Node, OPERATION_BYTES_MAX,
     PublicKey, SecretKey, WrittenSettings,
@@ -104,4 +105,16 @@ async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node(
         result = client.invoke("panic") => panic!("{result:?}"),
         failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
     }
+}
+
+#[tokio::test]
+async fn an_operation_that_has_waited_for_room_is_not_passed_by_a_later_one() {
+    let world = World::of(1, |membership| membership).await;
+    let (client, quarter) = (world.client().await, Bytes::from(vec![0; OPERATION_BYTES_MAX - 512]));
+    let mut filling = Box::pin(join_all((0..4).map(|_| client.ask(1, quarter.clone()))));
+    let mut first = Box::pin(client.invoke("x"));
+    assert!((&mut filling).now_or_never().is_none() && (&mut first).now_or_never().is_none());
+    drop(filling);
+    assert_eq!(join(client.invoke("x"), first).await, (Ok("2".into()), Ok("1".into())));
+    world.end().await;
 }
