@@ -15,12 +15,13 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 13] = [
+const PRODUCT: [&str; 14] = [
     "input-files",
     "mod-smart",
     "replica-host",
     "service-protocol",
     "replicated-service",
+    "steeldb",
     "fabric-proto",
     "fabric-channel",
     "frontend-client",

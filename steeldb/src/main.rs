@@ -1,0 +1,159 @@
+//! The program: it makes a group, runs a replica, or runs a proxy.
+
+use std::fs;
+use std::io::IsTerminal;
+use std::net::Ipv4Addr;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use replicated_service::{Client, LocalGroup, Node};
+use steeldb::{Proxy, Replica, Server};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+use tracing_subscriber::EnvFilter;
+
+const CONNECTIONS_MAX: usize = 1000;
+
+/// How long the proxy waits for the replicas, which may be making a new base.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// PostgreSQL replicated against Byzantine faults.
+#[derive(Parser)]
+#[command(version)]
+enum Command {
+    /// Writes the keys and the membership of a group on this machine.
+    Init {
+        /// The folder of the group.
+        folder: PathBuf,
+        /// Of 3f + 1, f may be faulty.
+        #[arg(long, default_value_t = 4)]
+        replicas: u32,
+        /// The decisions between two checkpoints.
+        #[arg(long, default_value_t = 1000)]
+        checkpoint_interval: u64,
+    },
+    /// Runs one replica and its PostgreSQL.
+    Replica {
+        /// The folder of the group.
+        folder: PathBuf,
+        /// Its number, from 1.
+        member: u32,
+    },
+    /// Serves applications in PostgreSQL's protocol, without a password.
+    Proxy {
+        /// The folder of the group.
+        folder: PathBuf,
+        /// The port on the loopback interface, or in the name of the socket.
+        #[arg(long, default_value_t = 5432)]
+        port: u16,
+        /// Listens on a Unix socket in this folder instead, which `psql -h DIR` finds.
+        #[arg(long, value_name = "DIR")]
+        socket: Option<PathBuf>,
+    },
+}
+
+/// A statement passes through several tasks that each do little, and on one thread none has to wake another.
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn,steeldb=info"));
+    let is_terminal = std::io::stderr().is_terminal();
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
+    let result = match Command::parse() {
+        Command::Init { folder, replicas, checkpoint_interval } => init(&folder, replicas, checkpoint_interval),
+        Command::Replica { folder, member } => replica(&folder, member).await,
+        Command::Proxy { folder, port, socket } => proxy(&folder, port, socket).await,
+    };
+    result.map_or_else(
+        |error| {
+            eprintln!("steeldb: {error:#}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+fn init(folder: &Path, replicas: u32, checkpoint_interval: u64) -> Result<()> {
+    LocalGroup::create_with(folder, replicas, |membership| membership.checkpoint_interval(checkpoint_interval))?;
+    println!("Start each member from 1 to {replicas} with: steeldb replica {} MEMBER", folder.display());
+    Ok(())
+}
+
+async fn replica(folder: &Path, member: u32) -> Result<()> {
+    let group = LocalGroup::open(folder)?;
+    let (config, stopped) = (group.node(member)?, stop_signal()?);
+    let replica = Replica::new(member, Server::start(&folder.join(format!("postgres-{member}"))).await?)?;
+    let node = Node::start(config.direct(replica.master()), replica).await?;
+    tracing::info!("member {member} is ready");
+    let result = tokio::select! {
+        error = node.failed() => Err(error.into()),
+        () = stopped => Ok(()),
+    };
+    node.stop().await;
+    result
+}
+
+async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>) -> Result<()> {
+    let stopped = stop_signal()?;
+    let proxy = Proxy::new(Client::connect(LocalGroup::open(folder)?.client()?.timeout(PATIENCE)).await?);
+    let Some(sockets) = sockets else {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;
+        tracing::info!("the proxy is ready on {}", listener.local_addr()?);
+        let accept = async || listener.accept().await.and_then(|(stream, _)| stream.set_nodelay(true).map(|()| stream));
+        return serve(proxy, accept, stopped).await;
+    };
+    let path = sockets.join(format!(".s.PGSQL.{port}"));
+    if fs::symlink_metadata(&path).is_ok_and(|found| found.file_type().is_socket()) {
+        ensure!(UnixStream::connect(&path).await.is_err(), "{} is in use; choose another --port", path.display());
+        fs::remove_file(&path)?;
+    }
+    let listener = UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
+    tracing::info!("the proxy is ready on {}", path.display());
+    serve(proxy, async || listener.accept().await.map(|(stream, _)| stream), stopped).await?;
+    Ok(fs::remove_file(&path)?)
+}
+
+async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    proxy: Proxy,
+    accept: impl AsyncFn() -> std::io::Result<S>,
+    stopped: impl Future<Output = ()>,
+) -> Result<()> {
+    let (mut connections, mut stopped) = (JoinSet::new(), std::pin::pin!(stopped));
+    loop {
+        tokio::select! {
+            accepted = accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok(stream) => {
+                    let proxy = proxy.clone();
+                    connections.spawn(async move { proxy.serve(stream).await });
+                }
+                Err(error) => {
+                    tracing::warn!("cannot accept a connection: {error}");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            },
+            Some(_) = connections.join_next() => {}
+            () = &mut stopped => break,
+        }
+    }
+    // The aborts of open transactions get a moment to leave, or their locks would stay until they are too old.
+    connections.shutdown().await;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    Ok(())
+}
+
+fn stop_signal() -> Result<impl Future<Output = ()>> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}

@@ -1,0 +1,239 @@
+//! What proxies and replicas say to each other, as Protocol Buffers.
+
+use bytes::Bytes;
+use prost::{Enumeration, Message, Oneof};
+use sha2::{Digest, Sha256};
+
+/// An ordered operation. Its result is an [`Outcome`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Operation {
+    /// What is to be done.
+    #[prost(oneof = "Action", tags = "1, 2, 3, 4")]
+    pub action: Option<Action>,
+}
+
+/// The kinds of [`Operation`].
+#[derive(Clone, PartialEq, Oneof)]
+pub enum Action {
+    /// Opens a transaction on the snapshot of this moment.
+    #[prost(message, tag = "1")]
+    Begin(()),
+    /// Checks the answers of a transaction, and ends it.
+    #[prost(message, tag = "2")]
+    Finish(Finish),
+    /// Ends this transaction unchecked and without effect.
+    #[prost(uint64, tag = "3")]
+    Abort(u64),
+    /// Replaces the master of this term, unless that has happened.
+    #[prost(uint64, tag = "4")]
+    Depose(u64),
+}
+
+impl Action {
+    /// The bytes to invoke.
+    pub fn into_operation(self) -> Bytes {
+        Operation { action: Some(self) }.encode_to_vec().into()
+    }
+}
+
+/// A transaction as its client saw it.
+#[derive(Clone, PartialEq, Message)]
+pub struct Finish {
+    /// From the [`Outcome`] of its BEGIN.
+    #[prost(uint64, tag = "1")]
+    pub transaction: u64,
+    /// Its statements.
+    #[prost(message, repeated, tag = "2")]
+    pub script: Vec<Step>,
+    /// The [`Transcript`] of their answers.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: Bytes,
+    /// False for a ROLLBACK, whose answers are checked all the same.
+    #[prost(bool, tag = "4")]
+    pub commit: bool,
+}
+
+/// The result of an [`Operation`], equal at all correct replicas.
+#[derive(Clone, PartialEq, Message)]
+pub struct Outcome {
+    /// How it went.
+    #[prost(enumeration = "Verdict", tag = "1")]
+    pub verdict: i32,
+    /// The SQLSTATE of [`Verdict::Failed`].
+    #[prost(string, tag = "2")]
+    pub code: String,
+    /// After a BEGIN: the number of the transaction.
+    #[prost(uint64, tag = "3")]
+    pub transaction: u64,
+    /// After a BEGIN: the member that runs its statements.
+    #[prost(uint32, tag = "4")]
+    pub master: u32,
+    /// After a BEGIN: how often the master has been replaced.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+}
+
+impl Outcome {
+    pub(crate) fn of(verdict: Verdict) -> Self {
+        Self { verdict: verdict.into(), ..Self::default() }
+    }
+
+    pub(crate) fn failed(code: &str) -> Self {
+        Self { code: code.to_owned(), ..Self::of(Verdict::Failed) }
+    }
+}
+
+/// How an operation went. Only `Done` has an effect on the tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub enum Verdict {
+    /// The operation is malformed or over a limit, or a deferred constraint is violated.
+    Failed = 0,
+    /// As asked.
+    Done = 1,
+    /// Another transaction was first, or this one is no longer open.
+    Conflict = 2,
+    /// The statements have other answers than the client names.
+    Refuted = 3,
+}
+
+/// A question to the master, whose reply is an [`Answer`]. Without a step it asks for a sign of life.
+#[derive(Clone, PartialEq, Message)]
+pub struct Question {
+    /// From the [`Outcome`] of the BEGIN.
+    #[prost(uint64, tag = "1")]
+    pub transaction: u64,
+    /// The next statement.
+    #[prost(message, optional, tag = "2")]
+    pub step: Option<Step>,
+}
+
+/// One statement with all that it needs: no prepared statement or setting outlives it at a replica.
+#[derive(Clone, PartialEq, Message)]
+pub struct Step {
+    /// The text.
+    #[prost(string, tag = "1")]
+    pub sql: String,
+    /// The end of PostgreSQL's message Parse: the types of the parameters. Empty for none.
+    #[prost(bytes = "vec", tag = "2")]
+    pub types: Vec<u8>,
+    /// The end of PostgreSQL's message Bind: formats and values. Empty for none.
+    #[prost(bytes = "vec", tag = "3")]
+    pub binding: Vec<u8>,
+    /// Whether it is run or only described.
+    #[prost(enumeration = "Mode", tag = "4")]
+    pub mode: i32,
+}
+
+impl Step {
+    /// Runs a statement without parameters.
+    pub fn run(sql: &str) -> Self {
+        Self { sql: sql.to_owned(), ..Self::default() }
+    }
+}
+
+/// What a [`Step`] does with its statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub enum Mode {
+    /// Runs it.
+    Run = 0,
+    /// Describes its parameters and columns.
+    DescribeStatement = 1,
+    /// Describes its columns in the formats of the binding.
+    DescribePortal = 2,
+}
+
+/// What PostgreSQL said to a [`Step`], without object identifiers that differ between replicas.
+#[derive(Clone, PartialEq, Message)]
+pub struct Answer {
+    /// The body of ParameterDescription.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub parameters: Option<Bytes>,
+    /// The body of RowDescription.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub columns: Option<Bytes>,
+    /// The body of each DataRow.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub rows: Vec<Bytes>,
+    /// The command tag, such as `UPDATE 1`.
+    #[prost(string, tag = "4")]
+    pub tag: String,
+    /// The error, in which case there is nothing else.
+    #[prost(message, optional, tag = "5")]
+    pub failure: Option<Failure>,
+}
+
+impl From<Failure> for Answer {
+    fn from(failure: Failure) -> Self {
+        Self { failure: Some(failure), ..Self::default() }
+    }
+}
+
+/// An error of SQL.
+#[derive(Clone, PartialEq, Message)]
+pub struct Failure {
+    /// The SQLSTATE. Only this is compared: texts can name whichever row a replica met first.
+    #[prost(string, tag = "1")]
+    pub code: String,
+    /// The primary text.
+    #[prost(string, tag = "2")]
+    pub message: String,
+    /// The secondary text, or nothing.
+    #[prost(string, tag = "3")]
+    pub detail: String,
+}
+
+impl Failure {
+    /// An answer is over the limit. Unlike after an error of its own, PostgreSQL goes on with the next statement.
+    pub(crate) const OVERSIZED: &str = "54S01";
+
+    pub(crate) fn new(code: &str, message: impl Into<String>) -> Self {
+        Self { code: code.to_owned(), message: message.into(), detail: String::new() }
+    }
+
+    pub(crate) fn unsupported(message: impl Into<String>) -> Self {
+        Self::new("0A000", message)
+    }
+
+    pub(crate) fn retry(why: &str) -> Self {
+        Self::new("40001", format!("{why}; run the transaction again"))
+    }
+
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.code.starts_with("40")
+    }
+
+    /// Whether it comes of the master's timing or resources, so that no other replica could confirm it.
+    pub(crate) fn is_circumstantial(&self) -> bool {
+        ["08", "40", "53", "55P03", "57", "58"].iter().any(|class| self.code.starts_with(class))
+    }
+}
+
+/// The hash of the answers in a transaction.
+#[derive(Clone, Default)]
+pub struct Transcript(Sha256);
+
+/// Whether the order of an answer's rows is part of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowOrder {
+    /// The statement ends in ORDER BY.
+    Stated,
+    /// The rows are a multiset.
+    Any,
+}
+
+impl Transcript {
+    /// Adds the next answer.
+    pub fn add(&mut self, answer: &Answer, order: RowOrder) {
+        let mut canonical = answer.clone();
+        if order == RowOrder::Any {
+            canonical.rows.sort_unstable();
+        }
+        canonical.failure = canonical.failure.map(|failure| Failure::new(&failure.code, ""));
+        self.0.update(canonical.encode_length_delimited_to_vec());
+    }
+
+    /// The hash so far.
+    pub fn digest(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.0.clone().finalize())
+    }
+}

@@ -1,0 +1,235 @@
+//! What ordered operations do in PostgreSQL: hold snapshots, run transactions again, commit, dump and load.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+
+use super::DATABASE;
+use super::history::{History, Record, Rows};
+use super::master::{Master, Remains, Speculation};
+use crate::limits::BASE_BYTES_MAX;
+use crate::messages::{Failure, Step, Transcript};
+use crate::postgres::{Connection, Role};
+use crate::sql::{Kind, Statement};
+
+const ROWS_BYTES: usize = 1 << 20;
+
+/// How soon ordered work is suspected of waiting for a lock, at a master and at any other replica.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+pub struct Database {
+    socket: PathBuf,
+    ordered: Connection,
+    precedence: Precedence,
+    /// By the count of commits: the name of the exported snapshot, and the connection that keeps it alive.
+    snapshots: BTreeMap<u64, (String, Connection)>,
+    /// Connections that held a snapshot. The answer to their ROLLBACK is still to be read.
+    holders: Vec<Connection>,
+}
+
+/// The answers of a transaction that was run again.
+pub enum Replayed {
+    Digest(Bytes),
+    Conflict,
+}
+
+impl Database {
+    /// Begins with an empty database, in place of any earlier one.
+    pub async fn create(socket: &Path, master: Master) -> Result<Self> {
+        let mut owner = Connection::open(socket, Role::Owner, "postgres").await?;
+        owner.run(&format!("DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE)")).await?;
+        owner.run(&format!("CREATE DATABASE {DATABASE}")).await?;
+        owner.run(&format!("REVOKE TEMPORARY ON DATABASE {DATABASE} FROM PUBLIC")).await?;
+        Ok(Self {
+            socket: socket.to_owned(),
+            ordered: Connection::open(socket, Role::Ordered, DATABASE).await?,
+            precedence: Precedence { owner, master },
+            snapshots: BTreeMap::new(),
+            holders: Vec::new(),
+        })
+    }
+
+    /// Keeps the present state as the snapshot of this number, unless there is one, and gives its name.
+    pub async fn hold(&mut self, snapshot: u64) -> Result<String> {
+        if let Some((name, _)) = self.snapshots.get(&snapshot) {
+            return Ok(name.clone());
+        }
+        let mut holder = match self.holders.pop() {
+            Some(mut holder) => holder.ready().await.map(|_| holder)?,
+            None => Connection::open(&self.socket, Role::Owner, DATABASE).await?,
+        };
+        let name = holder.run("BEGIN; SELECT pg_export_snapshot()").await?.pop().context("no snapshot was exported")?;
+        let name = String::from_utf8(name.into())?;
+        self.snapshots.insert(snapshot, (name.clone(), holder));
+        Ok(name)
+    }
+
+    pub async fn release(&mut self, snapshot: u64) -> Result<()> {
+        if let Some((_, mut holder)) = self.snapshots.remove(&snapshot) {
+            holder.queue_query("ROLLBACK");
+            holder.flush().await?;
+            self.holders.push(holder);
+        }
+        Ok(())
+    }
+
+    /// Runs a script in one pipeline, on a held snapshot or the present. `commit` or `roll_back` must follow.
+    pub async fn replay(
+        &mut self,
+        snapshot: Option<u64>,
+        time_ms: u64,
+        script: &[(&Step, Statement<'_>)],
+    ) -> Result<Replayed> {
+        let held = snapshot.map(|number| self.snapshots.get(&number).context("a snapshot is not held")).transpose()?;
+        let connection = &mut self.ordered;
+        // Only a ROLLBACK TO goes on after an error.
+        let is_synced = |at: usize| script.get(at + 1).is_none_or(|(_, next)| next.kind == Kind::Savepoint);
+        connection.queue_begin(held.map(|(name, _)| &name[..]), time_ms);
+        for (at, (step, statement)) in script.iter().enumerate() {
+            connection.queue_step(step, &statement.sql);
+            if is_synced(at) {
+                connection.queue_sync();
+            }
+        }
+        let process = connection.process;
+        let work = async {
+            connection.ready().await?;
+            let (mut transcript, mut has_conflict, mut is_skipping) = (Transcript::default(), false, false);
+            for (at, (step, statement)) in script.iter().enumerate() {
+                if !is_skipping {
+                    let answer = connection.answer(step.mode()).await?;
+                    transcript.add(&answer, statement.order);
+                    if let Some(failure) = &answer.failure {
+                        check_health(failure)?;
+                        has_conflict |= failure.is_conflict();
+                        is_skipping = failure.code != Failure::OVERSIZED;
+                    }
+                }
+                if is_synced(at) {
+                    connection.ready().await?;
+                    is_skipping = false;
+                }
+            }
+            Ok(if has_conflict { Replayed::Conflict } else { Replayed::Digest(transcript.digest()) })
+        };
+        self.precedence.enforce(process, work).await
+    }
+
+    /// Gives the error if a deferred constraint or an earlier error made it roll back.
+    pub async fn commit(&mut self) -> Result<Option<Failure>> {
+        let failure = self.precedence.enforce(self.ordered.process, self.ordered.commit()).await?;
+        failure.iter().try_for_each(check_health)?;
+        Ok(failure)
+    }
+
+    pub async fn roll_back(&mut self) -> Result<()> {
+        self.ordered.run("ROLLBACK").await.map(drop)
+    }
+
+    /// Commits what the master has run. False if it rolled back instead.
+    pub async fn adopt(&mut self, mut speculation: Speculation) -> Result<bool> {
+        let connection = &mut speculation.connection;
+        let failure = self.precedence.enforce(connection.process, connection.commit()).await?;
+        self.precedence.master.recycle(speculation.connection);
+        Ok(failure.is_none())
+    }
+
+    /// Rolls back what the master has run.
+    pub async fn discard(&mut self, remains: Remains) -> Result<()> {
+        match remains {
+            Remains::Nothing => {}
+            Remains::Waiting(mut speculation) => {
+                if speculation.connection.run("ROLLBACK").await.is_ok() {
+                    self.precedence.master.recycle(speculation.connection);
+                }
+            }
+            Remains::Running(process) => self.precedence.terminate(&format!("ARRAY[{process}]")).await?,
+        }
+        Ok(())
+    }
+
+    /// Appends all rows, in an order that depends only on their values. False if they are too many for a base.
+    pub async fn dump(&mut self, base: &mut History) -> Result<bool> {
+        let connection = &mut self.ordered;
+        let process = connection.process;
+        let work = async {
+            let tables = "SELECT format('public.%I', relname) FROM pg_class \
+                          WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname";
+            for table in connection.run(tables).await? {
+                let table = String::from_utf8(table.into())?;
+                connection.queue_query(&format!("COPY {table} TO STDOUT"));
+                let (mut rows, mut bytes) = (Vec::new(), base.bytes());
+                while let Some(row) = connection.value().await? {
+                    bytes += row.len() as u64;
+                    rows.extend((bytes <= BASE_BYTES_MAX).then_some(row));
+                }
+                if bytes > BASE_BYTES_MAX {
+                    return Ok(false);
+                }
+                rows.sort_unstable();
+                let mut lines = Vec::new();
+                for (count, row) in (1..).zip(&rows) {
+                    lines.extend_from_slice(row);
+                    if lines.len() >= ROWS_BYTES || count == rows.len() {
+                        base.push(Record::Rows(Rows { table: table.clone(), lines: std::mem::take(&mut lines) }));
+                    }
+                }
+            }
+            Ok(true)
+        };
+        self.precedence.enforce(process, work).await
+    }
+
+    /// Foreign keys are not checked, because the rows that they name may come later.
+    pub async fn load(&mut self, rows: &Rows) -> Result<()> {
+        let copy =
+            format!("BEGIN; SET LOCAL session_replication_role = replica; COPY {} FROM STDIN; COMMIT", rows.table);
+        self.ordered.queue_query(&copy);
+        self.ordered.queue_rows(&rows.lines);
+        self.ordered.ready().await.map(drop)
+    }
+}
+
+/// Lets ordered work go before speculative transactions, which only this replica has.
+struct Precedence {
+    owner: Connection,
+    master: Master,
+}
+
+impl Precedence {
+    /// Waits for the work of this process, and ends every transaction that blocks it.
+    async fn enforce<T>(&mut self, process: u32, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        let mut pause = if self.master.is_busy() { PAUSE_MIN } else { PAUSE_MAX };
+        loop {
+            if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
+                return result;
+            }
+            self.terminate(&format!("pg_blocking_pids({process})")).await?;
+            pause = PAUSE_MAX.min(pause + PAUSE_MIN);
+        }
+    }
+
+    async fn terminate(&mut self, processes: &str) -> Result<()> {
+        let sql = format!(
+            "SELECT pid FROM unnest({processes}) pid WHERE CASE \
+             WHEN (SELECT usesysid FROM pg_stat_get_activity(pid)) = 'client'::regrole THEN pg_terminate_backend(pid) END"
+        );
+        for process in self.owner.run(&sql).await? {
+            self.master.forget(std::str::from_utf8(&process)?.parse()?);
+        }
+        Ok(())
+    }
+}
+
+/// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.
+fn check_health(failure: &Failure) -> Result<()> {
+    if ["53", "57", "58", "XX001", "XX002"].iter().any(|class| failure.code.starts_with(class)) {
+        bail!("PostgreSQL says: {}", failure.message);
+    }
+    Ok(())
+}

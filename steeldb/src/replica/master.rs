@@ -1,0 +1,189 @@
+//! The master's part: it runs statements as they come, ahead of the order, and never commits on its own.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::Result;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
+use replicated_service::{Caller, Direct, PublicKey};
+use tokio::sync::watch;
+
+use super::DATABASE;
+use super::register::{Open, Owner, owner};
+use crate::limits::{MASTER_PATIENCE, SCRIPT_BYTES_MAX};
+use crate::messages::{Answer, Failure, Question, Step, Transcript};
+use crate::postgres::{Connection, Role};
+use crate::sql::{self, Statement};
+
+/// Answers the statements of the transactions whose master this replica is. Give it to `NodeConfig::direct`.
+#[derive(Clone)]
+pub struct Master(Arc<Shared>);
+
+struct Shared {
+    socket: PathBuf,
+    /// The newest transaction that this replica has seen begin.
+    begun: watch::Sender<u64>,
+    transactions: Mutex<BTreeMap<u64, Slot>>,
+    idle: Mutex<Vec<Connection>>,
+}
+
+struct Slot {
+    open: Open,
+    snapshot_name: String,
+    /// The server's process, once there is one.
+    process: Option<u32>,
+    /// Absent before the first statement and during each.
+    speculation: Option<Speculation>,
+    has_started: bool,
+}
+
+/// A transaction that has run so far, and holds its locks.
+pub(super) struct Speculation {
+    pub connection: Connection,
+    pub script: Vec<Step>,
+    pub transcript: Transcript,
+    /// Whether running it again at its COMMIT is sure to give the same answers.
+    pub is_stable: bool,
+    bytes: usize,
+}
+
+/// What was left of a transaction when it ended.
+pub(super) enum Remains {
+    Nothing,
+    Waiting(Box<Speculation>),
+    /// This process may be in the middle of a statement.
+    Running(u32),
+}
+
+impl Direct for Master {
+    fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
+        let master = self.clone();
+        Box::pin(async move {
+            let Ok(Question { transaction, step: Some(step) }) = Question::decode(question) else {
+                return Bytes::new();
+            };
+            // An empty reply to a statement says that this replica is unfit to be master.
+            if !master.has_seen(transaction).await {
+                return Bytes::new();
+            }
+            master
+                .speculate(transaction, owner(client, caller), step)
+                .await
+                .unwrap_or_else(Answer::from)
+                .encode_to_vec()
+                .into()
+        })
+    }
+}
+
+impl Master {
+    pub(super) fn new(socket: PathBuf) -> Self {
+        let (transactions, idle) = Default::default();
+        Self(Arc::new(Shared { socket, begun: watch::Sender::new(0), transactions, idle }))
+    }
+
+    /// The client may have heard of its BEGIN from faster replicas.
+    async fn has_seen(&self, transaction: u64) -> bool {
+        let mut begun = self.0.begun.subscribe();
+        tokio::time::timeout(MASTER_PATIENCE, begun.wait_for(|begun| *begun >= transaction)).await.is_ok()
+    }
+
+    async fn speculate(&self, transaction: u64, owner: Owner, step: Step) -> Result<Answer, Failure> {
+        let gone = || Failure::retry("the transaction was too old, or in the way of another");
+        let statement = sql::inspect(&step.sql)?;
+        let (speculation, snapshot_name, time_ms) = {
+            let mut transactions = lock(&self.0.transactions);
+            let slot = transactions.get_mut(&transaction).filter(|slot| slot.open.owner == owner).ok_or_else(gone)?;
+            if std::mem::replace(&mut slot.has_started, true) && slot.speculation.is_none() {
+                return Err(gone());
+            }
+            (slot.speculation.take(), slot.snapshot_name.clone(), slot.open.time_ms)
+        };
+        let is_first = speculation.is_none();
+        let mut speculation = match speculation {
+            Some(speculation) => speculation,
+            None => self.start(&snapshot_name, time_ms).await.map_err(|_| gone())?,
+        };
+        lock(&self.0.transactions).get_mut(&transaction).ok_or_else(gone)?.process =
+            Some(speculation.connection.process);
+        speculation.bytes += step.encoded_len();
+        if speculation.bytes > SCRIPT_BYTES_MAX {
+            return Err(Failure::new("53400", "the statements of the transaction are too long; split it"));
+        }
+        speculation.connection.queue_step(&step, &statement.sql);
+        speculation.connection.queue_sync();
+        if is_first {
+            speculation.connection.ready().await.map_err(|_| gone())?;
+        }
+        let answer = speculation.read(&step, &statement).await.map_err(|_| gone())?;
+        speculation.script.push(step);
+        // If the transaction has ended meanwhile, closing the connection rolls it back.
+        lock(&self.0.transactions).get_mut(&transaction).ok_or_else(gone)?.speculation = Some(speculation);
+        Ok(answer)
+    }
+
+    async fn start(&self, snapshot_name: &str, time_ms: u64) -> Result<Speculation> {
+        let idle = lock(&self.0.idle).pop();
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open(&self.0.socket, Role::Speculative, DATABASE).await?,
+        };
+        connection.queue_begin(Some(snapshot_name), time_ms);
+        Ok(Speculation { connection, script: Vec::new(), transcript: Transcript::default(), is_stable: true, bytes: 0 })
+    }
+
+    pub(super) fn admit(&self, transaction: u64, open: Open, snapshot_name: String) {
+        let slot = Slot { open, snapshot_name, process: None, speculation: None, has_started: false };
+        lock(&self.0.transactions).insert(transaction, slot);
+    }
+
+    pub(super) fn announce(&self, begun: u64) {
+        self.0.begun.send_replace(begun);
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        !lock(&self.0.transactions).is_empty()
+    }
+
+    /// Takes no more statements of this transaction.
+    pub(super) fn withdraw(&self, transaction: u64) -> Remains {
+        match lock(&self.0.transactions).remove(&transaction) {
+            Some(Slot { speculation: Some(speculation), .. }) => Remains::Waiting(Box::new(speculation)),
+            Some(Slot { process: Some(process), .. }) => Remains::Running(process),
+            _ => Remains::Nothing,
+        }
+    }
+
+    /// Forgets the transaction of a process that was terminated.
+    pub(super) fn forget(&self, process: u32) {
+        lock(&self.0.transactions).retain(|_, slot| slot.process != Some(process));
+    }
+
+    /// Takes back a connection that is outside any transaction.
+    pub(super) fn recycle(&self, connection: Connection) {
+        lock(&self.0.idle).push(connection);
+    }
+
+    pub(super) fn clear(&self) {
+        self.announce(0);
+        lock(&self.0.transactions).clear();
+        lock(&self.0.idle).clear();
+    }
+}
+
+impl Speculation {
+    async fn read(&mut self, step: &Step, statement: &Statement<'_>) -> Result<Answer> {
+        let answer = self.connection.answer(step.mode()).await?;
+        self.connection.ready().await?;
+        self.transcript.add(&answer, statement.order);
+        self.is_stable &= statement.is_stable && answer.failure.is_none();
+        Ok(answer)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

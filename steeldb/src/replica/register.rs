@@ -1,0 +1,119 @@
+//! The replicated state beside the tables: who is master, and which transactions are open. It does no I/O.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use replicated_service::{Caller, PublicKey};
+
+use crate::limits::{AGE_MAX_MS, DEPOSAL_BURST, DEPOSAL_PAUSE_MS, DEPOSERS_MAX, OPEN_MAX, OPEN_PER_CLIENT_MAX};
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Register {
+    /// How many transactions have written. It names the current snapshot.
+    #[prost(uint64, tag = "1")]
+    pub commits: u64,
+    /// The number of the newest transaction.
+    #[prost(uint64, tag = "2")]
+    pub begun: u64,
+    /// How often the master has been replaced.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    #[prost(btree_map = "uint64, message", tag = "4")]
+    pub open: BTreeMap<u64, Open>,
+    /// For each client's key that replaced a master lately, when that is forgotten.
+    #[prost(btree_map = "string, uint64", tag = "5")]
+    deposers: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Open {
+    #[prost(message, required, tag = "1")]
+    pub owner: Owner,
+    #[prost(uint64, tag = "3")]
+    pub snapshot: u64,
+    #[prost(uint64, tag = "4")]
+    pub time_ms: u64,
+    /// It keeps the master that it began with, so a change of master aborts nothing.
+    #[prost(uint32, tag = "5")]
+    pub master: u32,
+}
+
+/// The only one who may use or end a transaction.
+#[derive(Clone, PartialEq, Message)]
+pub struct Owner {
+    /// The key that it counts against.
+    #[prost(bytes = "vec", tag = "1")]
+    client: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    caller: Vec<u8>,
+}
+
+pub fn owner(client: PublicKey, caller: Caller) -> Owner {
+    Owner { client: client.0.to_vec(), caller: caller.0.to_vec() }
+}
+
+impl Register {
+    /// Gives the number of the transaction, unless too many are open.
+    pub fn begin(&mut self, open: Open) -> Option<u64> {
+        let own = self.open.values().filter(|other| other.owner.client == open.owner.client).count();
+        if self.open.len() >= OPEN_MAX || own >= OPEN_PER_CLIENT_MAX {
+            return None;
+        }
+        self.begun += 1;
+        self.open.insert(self.begun, open);
+        Some(self.begun)
+    }
+
+    pub fn owned(&self, transaction: u64, owner: &Owner) -> Option<&Open> {
+        self.open.get(&transaction).filter(|open| open.owner == *owner)
+    }
+
+    pub fn expired(&self, now_ms: u64) -> Vec<u64> {
+        let old = self.open.iter().take_while(|(_, open)| now_ms.saturating_sub(open.time_ms) > AGE_MAX_MS);
+        old.map(|(transaction, _)| *transaction).collect()
+    }
+
+    /// Ends this term, if it is the current one and the client has not used up its allowance.
+    pub fn depose(&mut self, term: u64, client: String, now_ms: u64) -> bool {
+        self.deposers.retain(|_, until_ms| *until_ms > now_ms);
+        let until_ms = self.deposers.get(&client).unwrap_or(&now_ms) + DEPOSAL_PAUSE_MS;
+        let is_allowed = until_ms <= now_ms + DEPOSAL_BURST * DEPOSAL_PAUSE_MS && self.deposers.len() < DEPOSERS_MAX;
+        if term != self.term || !is_allowed {
+            return false;
+        }
+        self.deposers.insert(client, until_ms);
+        self.term += 1;
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_client_cannot_replace_masters_at_will() {
+        let mut register = Register::default();
+        for now_ms in (0..=10 * DEPOSAL_PAUSE_MS).step_by(100) {
+            register.depose(register.term, "faulty".into(), now_ms);
+        }
+        assert_eq!(register.term, DEPOSAL_BURST + 10);
+        assert!(!register.depose(0, "late".into(), 10 * DEPOSAL_PAUSE_MS));
+        assert!(register.depose(register.term, "correct".into(), 10 * DEPOSAL_PAUSE_MS));
+    }
+
+    #[test]
+    fn open_transactions_are_bounded_in_number_and_age() {
+        let mut register = Register::default();
+        let mut fill = |client: &str, time_ms| {
+            let open = Open { owner: Owner { client: client.into(), caller: Vec::new() }, time_ms, ..Open::default() };
+            std::iter::from_fn(|| register.begin(open.clone())).count()
+        };
+        assert_eq!(
+            [fill("a", 0), fill("b", 1), fill("c", 1)],
+            [OPEN_PER_CLIENT_MAX, OPEN_MAX - OPEN_PER_CLIENT_MAX, 0]
+        );
+        assert_eq!(register.expired(AGE_MAX_MS).len(), 0);
+        assert_eq!(register.expired(AGE_MAX_MS + 1).len(), OPEN_PER_CLIENT_MAX);
+    }
+}

@@ -1,0 +1,213 @@
+//! Which statements a replica runs, and what it must know of them beforehand.
+//!
+//! Replicas send each statement in a Parse message, where PostgreSQL accepts only one. So its first words say what it is,
+//! and no COMMIT can hide behind them. What words cannot show, `postgres/setup.sql` refuses inside the database.
+
+mod tokens;
+
+use std::borrow::Cow;
+
+pub use tokens::{Class, Token, Tokens};
+
+use crate::messages::{Failure, RowOrder};
+
+/// A statement that replicas accept.
+pub struct Statement<'a> {
+    /// The text, with the clock replaced by the time of the BEGIN.
+    pub sql: Cow<'a, str>,
+    pub kind: Kind,
+    pub order: RowOrder,
+    /// Whether the locks that it takes keep its answer true until the COMMIT, whatever commits meanwhile.
+    pub is_stable: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Read,
+    Write,
+    /// SAVEPOINT, RELEASE and ROLLBACK TO.
+    Savepoint,
+    /// TRUNCATE and ANALYZE. Like a change of the schema, they show through older snapshots.
+    Maintenance,
+    Schema,
+}
+
+impl Kind {
+    pub fn writes(self) -> bool {
+        !matches!(self, Self::Read | Self::Savepoint)
+    }
+}
+
+/// Keywords that read the clock, and functions that do. The schema `steeldb` has a function for each.
+const CLOCK_KEYWORDS: [&str; 5] = ["current_timestamp", "current_date", "current_time", "localtimestamp", "localtime"];
+const CLOCK_FUNCTIONS: [&str; 4] = ["now", "transaction_timestamp", "statement_timestamp", "clock_timestamp"];
+
+/// With these, as with the catalogs, an answer can depend on what no lock protects, or on the connection.
+const UNSTABLE: [&str; 5] = ["conflict", "locked", "nowait", "show", "current_setting"];
+
+/// These show where and when a replica stored a row.
+const PHYSICAL: [&str; 7] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid", "tablesample"];
+
+pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
+    if sql.contains('\0') {
+        return Err(Failure::new("22021", "a statement cannot contain a zero byte"));
+    }
+    let mut kind = kind(sql)?;
+    let mut is_stable = kind == Kind::Read;
+    let (mut order, mut depth) = (RowOrder::Any, 0_i64);
+    let (mut rewritten, mut copied) = (String::new(), 0);
+    let mut tokens = Tokens::new(sql).peekable();
+    let mut previous = Token { class: Class::Sign, text: "", start: 0 };
+    while let Some(token) = tokens.next() {
+        match token.class {
+            Class::Literal => {}
+            Class::Sign => depth += i64::from(token.text == "(") - i64::from(token.text == ")"),
+            Class::QuotedName if sql[..token.start].ends_with("u&") || sql[..token.start].ends_with("U&") => {
+                return Err(Failure::unsupported("names with Unicode escapes are not supported; write the letters"));
+            }
+            _ if PHYSICAL.iter().any(|name| name.eq_ignore_ascii_case(token.unquoted())) => {
+                return Err(Failure::unsupported(format!("{} differs between replicas; use a key", token.text)));
+            }
+            Class::QuotedName => {}
+            Class::Word => {
+                let is_called = tokens.peek().is_some_and(|next| next.text == "(");
+                if token.is("by") && previous.is("order") && depth == 0 {
+                    order = RowOrder::Stated;
+                } else if token.is_any(&UNSTABLE)
+                    || token.text.get(..3).is_some_and(|it| it.eq_ignore_ascii_case("pg_"))
+                {
+                    is_stable = false;
+                } else if kind == Kind::Read && token.is_any(&["insert", "update", "delete", "merge"]) {
+                    kind = if previous.is_any(&["for", "key"]) && token.is("update") { kind } else { Kind::Write };
+                } else if (token.is_any(&CLOCK_KEYWORDS) || (is_called && token.is_any(&CLOCK_FUNCTIONS)))
+                    && !previous.is_any(&[".", "as"])
+                {
+                    let call = if is_called { "" } else { "()" };
+                    rewritten.extend([&sql[copied..token.start], " steeldb.", token.text, call]);
+                    copied = token.start + token.text.len();
+                }
+            }
+        }
+        previous = token;
+    }
+    let sql = if copied == 0 { Cow::Borrowed(sql) } else { Cow::Owned(rewritten + &sql[copied..]) };
+    Ok(Statement { sql, kind, order, is_stable })
+}
+
+/// The kind by the first words. Whether a query writes is seen later.
+fn kind(sql: &str) -> Result<Kind, Failure> {
+    let words = first_words(sql, 4);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    match words[..] {
+        ["select" | "with" | "values" | "table" | "(" | "insert" | "update" | "delete" | "merge", ..]
+        | ["show" | "lock", ..] => Ok(Kind::Read),
+        ["savepoint" | "release", ..] | ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => {
+            Ok(Kind::Savepoint)
+        }
+        ["truncate" | "analyze", ..] => Ok(Kind::Maintenance),
+        ["create" | "alter" | "drop", "table" | "index" | "view", ..]
+        | ["create", "unique", "index", ..]
+        | ["create", "or", "replace", "view"] => Ok(Kind::Schema),
+        _ => {
+            let count = if matches!(words[..], ["create" | "alter" | "drop", _, ..]) { 2 } else { words.len().min(1) };
+            let name = words[..count].join(" ").to_uppercase();
+            Err(Failure::unsupported(format!(
+                "{name} is not supported; steeldb's README lists the statements that are"
+            )))
+        }
+    }
+}
+
+/// The first tokens, in lower case.
+pub fn first_words(sql: &str, count: usize) -> Vec<String> {
+    Tokens::new(sql).take(count).map(|token| token.text.to_ascii_lowercase()).collect()
+}
+
+/// The statements in the text of a simple query, without the empty ones.
+pub fn split(sql: &str) -> Vec<&str> {
+    let (mut statements, mut start) = (Vec::new(), None);
+    for token in Tokens::new(sql) {
+        if token.text != ";" {
+            start.get_or_insert(token.start);
+        } else if let Some(start) = start.take() {
+            statements.push(&sql[start..token.start]);
+        }
+    }
+    statements.extend(start.map(|start| &sql[start..]));
+    statements
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_semicolon_in_a_string_name_or_comment_ends_no_statement() {
+        for one in [
+            "select ';', 'it''s;', \"a;\"\"b\"",
+            "select e'\\';' \n '\\';'",
+            "select $$;$$, $é$ $$; $é$, a$b$, $1",
+            "select 1 /* ; /* ; */ ; */ -- ;\n",
+            "select '\\'",
+        ] {
+            assert_eq!(split(&format!(";{one}; commit;")), [one, "commit"]);
+        }
+    }
+
+    #[test]
+    fn no_text_that_is_cut_short_causes_a_panic() {
+        let sql = "select é, E'\\é' 'é', $é$é$é$, $1, \"é\", now() /* é */ -- é";
+        for (end, _) in sql.char_indices() {
+            let _ = (inspect(&sql[..end]), split(&sql[..end]));
+        }
+    }
+
+    #[test]
+    fn nothing_that_ends_a_transaction_or_changes_a_session_is_run() {
+        for sql in [
+            "/* select */ COMMIT",
+            "-- select\rend",
+            "; commit",
+            "rollback",
+            "rollback and chain",
+            "prepare transaction 'x'",
+            "call p()",
+            "do $$ begin commit; end $$",
+            "set role owner",
+            "alter role client set timezone = 'CET'",
+            "create function f() returns int return 1",
+            "copy t to program 'true'",
+            "select \"ctid\" from t",
+            "select U&\"ct\\0069d\" from t",
+            "select 1\0",
+        ] {
+            assert!(inspect(sql).is_err(), "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_the_clock_is_rewritten() {
+        let sql = inspect("select NOW (), current_date, localtime(0), 'now()', now, t.localtime, 1 as localtime")
+            .unwrap()
+            .sql;
+        let expected = "select  steeldb.NOW (),  steeldb.current_date(),  steeldb.localtime(0), 'now()', now, t.localtime, 1 as localtime";
+        assert_eq!(sql, expected);
+    }
+
+    #[test]
+    fn writes_order_and_stability_are_told_from_the_words() {
+        for (sql, kind, order, is_stable) in [
+            ("select * from t order by 1 for update", Kind::Read, RowOrder::Stated, true),
+            ("select rank() over (order by a) from t", Kind::Read, RowOrder::Any, true),
+            ("with d as (delete from t returning *) table d", Kind::Write, RowOrder::Any, true),
+            ("insert into t values (1) on conflict do nothing", Kind::Write, RowOrder::Any, false),
+            ("table t for update skip locked", Kind::Read, RowOrder::Any, false),
+            ("rollback work to s", Kind::Savepoint, RowOrder::Any, false),
+            ("create table t (a int references u on delete cascade)", Kind::Schema, RowOrder::Any, false),
+        ] {
+            let statement = inspect(sql).unwrap();
+            assert_eq!((statement.kind, statement.order, statement.is_stable), (kind, order, is_stable), "{sql}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The framing of PostgreSQL's protocol, version 3, for both of its sides.
+
+use std::io;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+/// A message: its type, and what follows its length.
+#[derive(Clone)]
+pub struct Frame {
+    pub kind: u8,
+    pub body: Bytes,
+}
+
+/// Takes the first message off the input, if all of it is there.
+pub fn take(input: &mut BytesMut, bytes_max: usize) -> io::Result<Option<Frame>> {
+    let Some(&[kind, a, b, c, d]) = input.first_chunk() else { return Ok(None) };
+    let length = u32::from_be_bytes([a, b, c, d]) as usize;
+    if !(4..=bytes_max).contains(&length) {
+        return Err(io::Error::other(format!("a message has {length} bytes, and 4 to {bytes_max} are allowed")));
+    }
+    if input.len() <= length {
+        return Ok(None);
+    }
+    input.advance(5);
+    Ok(Some(Frame { kind, body: input.split_to(length - 4).freeze() }))
+}
+
+/// Makes room for the next read.
+pub fn reserve(input: &mut BytesMut) {
+    if input.capacity() - input.len() < 4096 {
+        input.reserve(32 << 10);
+    }
+}
+
+/// Appends a message whose body is these parts.
+pub fn put(output: &mut BytesMut, kind: u8, parts: &[&[u8]]) {
+    output.put_u8(kind);
+    output.put_u32(4 + parts.iter().map(|part| part.len() as u32).sum::<u32>());
+    for part in parts {
+        output.put_slice(part);
+    }
+}
+
+/// Takes a string that ends in a zero byte, if there is one in UTF-8.
+pub fn text(body: &mut Bytes) -> Option<String> {
+    let text = std::ffi::CStr::from_bytes_until_nul(body).ok()?.to_str().ok()?.to_owned();
+    body.advance(text.len() + 1);
+    Some(text)
+}

@@ -1,0 +1,173 @@
+//! Four replicas with a real PostgreSQL each, used through the proxy with PostgreSQL's own programs.
+#![allow(clippy::unwrap_used)]
+
+mod support;
+
+use bytes::Bytes;
+use prost::Message;
+use replicated_service::{Client, LocalGroup};
+use steeldb::messages::{Action, Answer, Finish, Outcome, RowOrder, Step, Transcript, Verdict};
+use support::Group;
+
+/// One group serves all cases, because starting one takes most of the time.
+#[test]
+fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
+    let Some(mut group) = Group::start() else { return println!("skipped: PostgreSQL is not installed") };
+    statements_behave_as_on_one_database(&group);
+    what_could_differ_or_escape_is_refused(&group);
+    transactions_have_snapshot_isolation(&group);
+    the_master_does_not_commit_an_answer_that_has_gone_stale(&group);
+    a_faulty_client_gets_one_verdict_from_all(&group);
+    group.await_equal_tables();
+    assert_eq!(group.master_changes(), 0);
+
+    // A new base, and after it a log whose transactions overlap.
+    for key in 0..5 {
+        group.connect().ok(&format!("INSERT INTO notes (k, note) VALUES ({key} + 100, '{}')", "x".repeat(1 << 20)));
+    }
+    group.connect().ok("UPDATE notes SET note = length(note) WHERE k >= 100");
+    concurrent_transfers_lose_nothing(&group);
+    assert!(group.log(3).contains("a new base"));
+
+    a_lying_master_is_replaced_and_its_lie_never_commits(&group);
+    group.kill(1);
+    group.wipe(1);
+    group.start_replica(1);
+    // A replica without a disk votes again only when the group has passed all that it may have voted on.
+    group.await_that("member 1 votes", || {
+        group.connect().ok("UPDATE accounts SET balance = balance + 1 WHERE k = 4");
+        group.log(1).contains("this replica speaks")
+    });
+    group.await_equal_tables();
+
+    // Member 2 is master now. Without it, nothing commits unless member 1 is back.
+    let mut open = group.connect();
+    open.ok("BEGIN; DELETE FROM accounts");
+    group.kill(2);
+    assert_eq!(open.code("SELECT 1"), "40001");
+    assert_eq!(group.connect().ok("UPDATE accounts SET balance = 7 WHERE k = 1 RETURNING balance"), "7");
+    group.start_replica(2);
+    group.await_equal_tables();
+    assert!(group.log(2).contains("rebuilt from a base"));
+}
+
+fn statements_behave_as_on_one_database(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE accounts (k int PRIMARY KEY, balance int NOT NULL CHECK (balance >= 0))");
+    psql.ok("CREATE TABLE notes (k int PRIMARY KEY, account int REFERENCES accounts DEFERRABLE INITIALLY DEFERRED, \
+             note text, at timestamptz DEFAULT CURRENT_TIMESTAMP, twice int GENERATED ALWAYS AS (2 * k) STORED)");
+    psql.ok("INSERT INTO accounts SELECT k, 100 FROM generate_series(1, 4) k");
+    let year = "INSERT INTO notes VALUES (1, 1, E'a;\\tb') RETURNING at = now(), at > '2020-01-01'";
+    assert_eq!(psql.ok(year), "t|t");
+    assert_eq!(psql.code("INSERT INTO accounts VALUES (1, 0)"), "23505");
+    assert_eq!(psql.code("INSERT INTO notes VALUES (2, 99)"), "23503");
+    // psql sends these two in one message, which makes them one transaction.
+    assert_eq!(psql.code("DELETE FROM notes \\; SELECT 1 / 0"), "22012");
+
+    psql.ok("BEGIN; INSERT INTO notes VALUES (2, 2); SAVEPOINT s; CREATE TABLE undone ()");
+    assert_eq!(psql.code("UPDATE accounts SET balance = -1"), "23514");
+    assert_eq!(psql.code("SELECT 1"), "25P02");
+    psql.ok("ROLLBACK TO s; COMMIT");
+    psql.ok("BEGIN; DELETE FROM notes; ROLLBACK");
+    assert_eq!(psql.ok("SELECT k FROM notes ORDER BY k DESC"), "2 1");
+}
+
+fn what_could_differ_or_escape_is_refused(group: &Group) {
+    let mut psql = group.connect();
+    for (sql, code) in [
+        ("SELECT random()", "42501"),
+        ("SELECT pg_catalog.now()", "42501"),
+        ("SELECT set_config('timezone', 'CET', false)", "42501"),
+        ("CREATE TABLE pg_temp.t ()", "42501"),
+        ("CREATE TABLE t (k serial)", "0A000"),
+        ("SELECT 1 INTO t", "0A000"),
+        ("ALTER TABLE accounts ADD CHECK (k < 0) NOT VALID", "0A000"),
+        ("DO 'BEGIN COMMIT; END'", "0A000"),
+        ("BEGIN ISOLATION LEVEL SERIALIZABLE", "0A000"),
+        ("SET timezone = 'CET'", "0A000"),
+        ("BEGIN READ ONLY; DELETE FROM notes", "25006"),
+    ] {
+        assert_eq!(psql.code(sql), code, "{sql}");
+    }
+}
+
+fn transactions_have_snapshot_isolation(group: &Group) {
+    let (mut early, mut late) = (group.connect(), group.connect());
+    let read = "SELECT balance FROM accounts WHERE k = 1";
+    for end in ["COMMIT", "UPDATE accounts SET balance = 0 WHERE k = 1"] {
+        early.ok("BEGIN");
+        let before = early.ok(read);
+        late.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 1");
+        assert_ne!(late.ok(read), before);
+        assert_eq!(early.ok(read), before);
+        assert_eq!(early.code(end), if end == "COMMIT" { "00000" } else { "40001" });
+    }
+    early.ok("COMMIT");
+    assert_eq!(early.ok(read), "102");
+}
+
+/// DO NOTHING locks nothing, so the row that it met can be gone at the COMMIT.
+fn the_master_does_not_commit_an_answer_that_has_gone_stale(group: &Group) {
+    let (mut early, mut late) = (group.connect(), group.connect());
+    early.ok("BEGIN; INSERT INTO notes VALUES (2) ON CONFLICT DO NOTHING; INSERT INTO notes VALUES (3)");
+    late.ok("DELETE FROM notes WHERE k = 2");
+    assert_eq!(early.code("COMMIT"), "40001");
+}
+
+fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
+    let mut holder = group.connect();
+    holder.ok("BEGIN; UPDATE accounts SET balance = 0 WHERE k = 2");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::connect(LocalGroup::open(group.folder()).unwrap().client().unwrap()).await.unwrap();
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        let update = "UPDATE accounts SET balance = 55 WHERE k = 2";
+        let mut transcript = Transcript::default();
+        transcript.add(&Answer { tag: "UPDATE 1".into(), ..Answer::default() }, RowOrder::Any);
+        // The master has run none of these, and another transaction has locked the row there.
+        for (script, digest, verdict) in [
+            (&["DELETE FROM notes; COMMIT"][..], Bytes::new(), Verdict::Refuted),
+            (&["DELETE FROM notes", "COMMIT"], Bytes::new(), Verdict::Failed),
+            (&["DELETE FROM notes WHERE k < 0"], transcript.digest(), Verdict::Refuted),
+            (&[update], transcript.digest(), Verdict::Done),
+        ] {
+            let transaction = order(Action::Begin(())).await.transaction;
+            let finish =
+                Finish { transaction, script: script.iter().copied().map(Step::run).collect(), digest, commit: true };
+            let foreign = Finish { transaction: transaction - 1, ..finish.clone() };
+            assert_eq!(order(Action::Finish(foreign)).await.verdict(), Verdict::Conflict);
+            assert_eq!(order(Action::Finish(finish)).await.verdict(), verdict, "{script:?}");
+        }
+    });
+    assert_eq!(holder.code("COMMIT"), "40001");
+    assert_eq!(holder.ok("SELECT balance, (SELECT count(*) FROM notes) FROM accounts WHERE k = 2"), "55|1");
+}
+
+fn concurrent_transfers_lose_nothing(group: &Group) {
+    let script = "\\set from random(1, 4)\n BEGIN;\n SELECT balance FROM accounts WHERE k = :from \\gset\n \
+                  UPDATE accounts SET balance = :balance + 1 WHERE k = :from;\n COMMIT;\n";
+    let total = || group.connect().ok("SELECT sum(balance) FROM accounts").parse::<u32>().unwrap();
+    for protocol in ["extended", "prepared"] {
+        let before = total();
+        group.pgbench(
+            script,
+            &["--client=3", "--jobs=3", "--transactions=8", "--max-tries=1000", "--protocol", protocol],
+        );
+        assert_eq!(total(), before + 24, "{protocol}");
+    }
+}
+
+fn a_lying_master_is_replaced_and_its_lie_never_commits(group: &Group) {
+    let read = "SELECT balance FROM accounts WHERE k = 3";
+    let mut psql = group.connect();
+    let truth = psql.ok(read);
+    group.await_equal_tables();
+    group.behind_the_protocol(1, "UPDATE accounts SET balance = 1000000 WHERE k = 3").unwrap();
+    psql.ok("BEGIN");
+    assert_eq!(psql.ok(read), "1000000");
+    psql.ok("INSERT INTO notes (k, note) VALUES (9, 'a millionaire')");
+    assert_eq!(psql.code("COMMIT"), "40001");
+    assert_eq!(psql.ok(read), truth);
+    assert_eq!(psql.ok("SELECT count(*) FROM notes WHERE k = 9"), "0");
+    assert!(group.log(0).contains("member 1, gave answers that the other replicas do not confirm"));
+}

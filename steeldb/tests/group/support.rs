@@ -1,0 +1,183 @@
+//! The processes of a group, and `psql` as a connection that a test can talk to.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
+
+pub struct Group {
+    /// The members, and the proxy as 0.
+    processes: BTreeMap<u32, Child>,
+    programs: PathBuf,
+    work: TempDir,
+}
+
+impl Group {
+    /// `None` without PostgreSQL.
+    pub fn start() -> Option<Self> {
+        let programs = steeldb::programs().filter(|folder| folder.join("pgbench").exists())?;
+        let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir().unwrap() };
+        fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
+        assert!(
+            Command::new(STEELDB)
+                .args(["init", "--checkpoint-interval=20"])
+                .arg(group.folder())
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        (1..=4).for_each(|member| group.start_replica(member));
+        let sockets = group.work.path().display().to_string();
+        group.spawn(0, "proxy", &["--socket", &sockets]);
+        group.await_that("all listen", || (0..=4).all(|process| group.log(process).contains("is ready")));
+        Some(group)
+    }
+
+    pub fn folder(&self) -> PathBuf {
+        self.work.path().join("group")
+    }
+
+    pub fn start_replica(&mut self, member: u32) {
+        self.spawn(member, "replica", &[&member.to_string()]);
+    }
+
+    fn spawn(&mut self, process: u32, command: &str, arguments: &[&str]) {
+        let log = File::create(self.work.path().join(format!("{process}.log"))).unwrap();
+        let mut steeldb = Command::new(STEELDB);
+        steeldb.arg(command).arg(self.folder()).args(arguments).env("RUST_LOG", "info").stderr(log);
+        self.processes.insert(process, steeldb.spawn().unwrap());
+    }
+
+    /// Its PostgreSQL lives on, as after any crash of the replica alone.
+    pub fn kill(&mut self, member: u32) {
+        let mut child = self.processes.remove(&member).unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    pub fn wipe(&self, member: u32) {
+        self.stop_postgres(member);
+        fs::remove_dir_all(self.postgres(member)).unwrap();
+        fs::remove_dir_all(self.folder().join(format!("member-{member}"))).unwrap();
+    }
+
+    fn stop_postgres(&self, member: u32) {
+        let file = self.postgres(member).join("data/postmaster.pid");
+        if let Ok(text) = fs::read_to_string(&file) {
+            let _ = kill(Pid::from_raw(text.lines().next().unwrap().parse().unwrap()), Signal::SIGQUIT);
+            self.await_that("PostgreSQL stops", || !file.exists());
+        }
+    }
+
+    fn postgres(&self, member: u32) -> PathBuf {
+        self.folder().join(format!("postgres-{member}"))
+    }
+
+    pub fn log(&self, process: u32) -> String {
+        fs::read_to_string(self.work.path().join(format!("{process}.log"))).unwrap_or_default()
+    }
+
+    pub fn master_changes(&self) -> usize {
+        self.log(3).matches("is master now").count()
+    }
+
+    fn client(&self, program: &str, sockets: &Path) -> Command {
+        let mut command = Command::new(self.programs.join(program));
+        command.env_clear().env("PGHOST", sockets).env("PGUSER", "owner").env("PGDATABASE", "steeldb");
+        command
+    }
+
+    pub fn connect(&self) -> Psql {
+        let mut psql = self.client("psql", self.work.path());
+        Psql(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+    }
+
+    pub fn pgbench(&self, script: &str, arguments: &[&str]) {
+        let file = self.work.path().join("script.sql");
+        fs::write(&file, script).unwrap();
+        let output = self.client("pgbench", self.work.path()).arg("-nf").arg(file).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Runs SQL in one member's PostgreSQL, as its operator could.
+    pub fn behind_the_protocol(&self, member: u32, sql: &str) -> Option<String> {
+        let output = self.client("psql", &self.postgres(member)).args(["-XAtc", sql]).output().unwrap();
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    }
+
+    pub fn await_equal_tables(&self) {
+        let sql = "SELECT md5((SELECT string_agg(a::text, '' ORDER BY k) FROM accounts a) \
+                   || (SELECT string_agg(n::text, '' ORDER BY k) FROM notes n) || (to_regclass('undone') IS NULL))";
+        let expected = self.connect().ok(sql);
+        for member in 1..=4 {
+            let is_equal = || self.behind_the_protocol(member, sql).is_some_and(|found| found.trim() == expected);
+            self.await_that(&format!("member {member} has the tables of the group"), is_equal);
+        }
+    }
+
+    pub fn await_that(&self, what: &str, holds: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while !holds() {
+            assert!(Instant::now() < deadline, "not in time: {what}");
+            std::thread::sleep(Duration::from_millis(250));
+        }
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        while let Some(&process) = self.processes.keys().next() {
+            self.kill(process);
+        }
+        if std::thread::panicking() {
+            (0..=4).for_each(|process| eprintln!("== log of {process}\n{}", self.log(process)));
+        }
+        (1..=4).for_each(|member| self.stop_postgres(member));
+    }
+}
+
+pub struct Psql(Child);
+
+impl Psql {
+    /// The rows, joined by spaces, of statements whose last must succeed.
+    #[track_caller]
+    pub fn ok(&mut self, sql: &str) -> String {
+        let (rows, code, message) = self.run(sql);
+        assert_eq!(code, "00000", "{sql:.200}: {message}");
+        rows
+    }
+
+    /// The SQLSTATE of the last statement.
+    pub fn code(&mut self, sql: &str) -> String {
+        self.run(sql).1
+    }
+
+    fn run(&mut self, sql: &str) -> (String, String, String) {
+        writeln!(self.0.stdin.as_mut().unwrap(), "{sql};\n\\echo @:SQLSTATE :LAST_ERROR_MESSAGE").unwrap();
+        let mut rows = Vec::new();
+        for line in BufReader::new(self.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap) {
+            match line.strip_prefix('@') {
+                Some(end) => return (rows.join(" "), end[..5].to_owned(), end[5..].to_owned()),
+                None => rows.push(line),
+            }
+        }
+        panic!("psql has ended at: {sql:.200}");
+    }
+}
+
+impl Drop for Psql {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
