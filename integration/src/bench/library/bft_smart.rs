@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
-use super::measure::{Clients, FIRST_CLIENT, PATIENCE, RECORDS};
+use super::measure::{Clients, PATIENCE};
 use super::{Load, MEMBERS, Row};
 use crate::bench::args::LibraryArgs;
 use crate::bench::network::FOLDER_PREFIX;
@@ -64,19 +64,20 @@ impl BftSmart {
         self.configure(folder.path(), port, is_signed, is_signed)?;
         let mut servers = self.start_servers(folder.path(), first.bytes).await?;
         let (mut rows, mut warmup) = (Vec::new(), Duration::from_secs(args.warmup));
-        for load in loads {
+        let mut finished = Vec::new();
+        for (first_client, load) in (1001..).step_by(1000).zip(loads) {
             // Our reads are not signed either.
             let signs = is_signed && !load.is_query;
             let system = if signs { "BFT-SMaRt, signed" } else { "BFT-SMaRt" };
             eprintln!("{}: {system}", load.name);
-            let own = tempfile::tempdir_in(folder.path())?;
-            self.configure(own.path(), port, signs, is_signed)?;
-            let clients = Clients { process: self.start_clients(own.path(), load)?, folder: own.path(), load };
-            rows.push(Row {
-                load: load.name,
-                system,
-                figures: clients.measure(&mut servers, warmup, args.seconds).await,
-            });
+            let own = folder.path().join(load.name.to_string());
+            self.configure(&own, port, signs, is_signed)?;
+            let mut clients = self.start_clients(&own, load, first_client)?;
+            let figures = clients.measure(&mut servers, warmup, args.seconds).await;
+            rows.push(Row { load: load.name, system, figures });
+            // A server starts a thread for each reply to a client that is gone, which would burden the next load.
+            drop(clients.process.pause());
+            finished.push(clients);
             warmup = Duration::from_secs(args.warmup) / LATER_WARMUP_DIVISOR;
         }
         Ok(rows)
@@ -85,7 +86,7 @@ impl BftSmart {
     /// Makes the folder `config` that a process reads in its working folder.
     fn configure(&self, folder: &Path, port: u16, signs: bool, has_reads: bool) -> anyhow::Result<()> {
         let (shipped, config) = (self.0.join("config"), folder.join("config"));
-        fs::create_dir(&config)?;
+        fs::create_dir_all(&config)?;
         for entry in fs::read_dir(&shipped)? {
             let name = entry?.file_name();
             // A view that an earlier run has saved would override the addresses.
@@ -121,18 +122,21 @@ impl BftSmart {
         Ok(servers)
     }
 
-    fn start_clients(&self, folder: &Path, load: Load) -> anyhow::Result<Process> {
+    fn start_clients(&self, folder: &Path, load: Load, first_client: usize) -> anyhow::Result<Clients> {
+        // The name that its own client chooses.
+        let records = format!("latencies_{first_client}.txt");
         let mut command = self.java(folder);
         if load.under_way > 1 {
             fs::write(folder.join("Pipelined.java"), include_str!("Pipelined.java")).context("Pipelined.java")?;
-            let numbers = [FIRST_CLIENT, load.clients, load.under_way, load.bytes, load.results_per_record()];
-            command.args(["Pipelined.java", RECORDS]).args(numbers.map(|it| it.to_string()));
+            let numbers = [first_client, load.clients, load.under_way, load.bytes, load.results_per_record()];
+            command.args(["Pipelined.java", &records]).args(numbers.map(|it| it.to_string()));
         } else {
-            let numbers = [FIRST_CLIENT, load.clients, i32::MAX as usize, load.bytes, 0];
+            let numbers = [first_client, load.clients, i32::MAX as usize, load.bytes, 0];
             command.arg(format!("{PACKAGE}.ThroughputLatencyClient")).args(numbers.map(|it| it.to_string()));
             command.args([&load.is_query.to_string(), "false", "nosig"]);
         }
-        Process::start("BFT-SMaRt's clients", &mut command, &folder.join("clients.log"))
+        let process = Process::start("the process of BFT-SMaRt's clients", &mut command, &folder.join("clients.log"))?;
+        Ok(Clients { process, records: folder.join(records), load })
     }
 
     /// As its `smartrun.sh` starts it.

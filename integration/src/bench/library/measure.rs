@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
@@ -29,10 +29,10 @@ pub(super) struct Figures {
     pub(super) processors_used_by_others: f64,
 }
 
-/// Clients that have been started in a folder.
-pub(super) struct Clients<'a> {
+/// Clients that have been started.
+pub(super) struct Clients {
     pub(super) process: Process,
-    pub(super) folder: &'a Path,
+    pub(super) records: PathBuf,
     pub(super) load: Load,
 }
 
@@ -52,10 +52,10 @@ struct Moment {
     machine: Duration,
 }
 
-impl Clients<'_> {
-    /// Waits until all clients are at full pace, lets them warm the members up, measures, and kills the clients.
+impl Clients {
+    /// Waits until all clients are at full pace, lets them warm the members up, and measures.
     pub(super) async fn measure(
-        mut self,
+        &mut self,
         members: &mut [Process],
         warmup: Duration,
         seconds: u64,
@@ -84,7 +84,7 @@ impl Clients<'_> {
         let since = Instant::now();
         loop {
             members.iter_mut().chain([&mut self.process]).try_for_each(Process::ensure_running)?;
-            let records = parse(&read_log(&self.folder.join(RECORDS)));
+            let records = parse(&read_log(&self.records));
             if is_enough(&records) {
                 return Ok(records);
             }
@@ -147,10 +147,6 @@ fn parse(text: &str) -> Vec<Record> {
 pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
-
-/// The number of the first client, and the name that BFT-SMaRt's client derives from it.
-pub(super) const FIRST_CLIENT: usize = 1001;
-pub(super) const RECORDS: &str = "latencies_1001.txt";
 
 /// BFT-SMaRt's client sleeps after each of its first operations.
 const RAMP_OPERATIONS: usize = 10;

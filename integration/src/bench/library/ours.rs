@@ -13,7 +13,7 @@ use replicated_service::{
 };
 use tokio::task::JoinSet;
 
-use super::measure::{Clients, FIRST_CLIENT, RECORDS, now_ms};
+use super::measure::{Clients, now_ms};
 use super::{Load, MEMBERS, Row};
 use crate::bench::args::{LibraryArgs, LibraryClientsArgs, LibraryMemberArgs};
 use crate::bench::network::FOLDER_PREFIX;
@@ -43,8 +43,8 @@ pub(super) async fn measure(args: &LibraryArgs, loads: &[Load]) -> anyhow::Resul
         let own = tempfile::tempdir_in(folder.path())?;
         let mut command = itself("library-clients", folder.path())?;
         command.arg(load.name.to_string()).arg(args.clients.to_string()).current_dir(own.path());
-        let process = Process::start("the clients", &mut command, &own.path().join("log"))?;
-        let clients = Clients { process, folder: own.path(), load };
+        let process = Process::start("the process of the clients", &mut command, &own.path().join("log"))?;
+        let mut clients = Clients { process, records: own.path().join(RECORDS), load };
         let figures = clients.measure(&mut members, Duration::from_secs(args.warmup.min(1)), args.seconds).await;
         rows.push(Row { load: load.name, system: NAME, figures });
     }
@@ -93,7 +93,7 @@ pub(in crate::bench) async fn load(args: &LibraryClientsArgs) -> anyhow::Result<
         clients.push(Client::connect(ClientConfig::new(group.membership().clone(), SecretKey::generate()?)).await?);
     }
     let (records, mut tasks) = (Arc::new(Mutex::new(BufWriter::new(File::create(RECORDS)?))), JoinSet::new());
-    for (number, client) in (FIRST_CLIENT..).zip(clients) {
+    for (number, client) in clients.into_iter().enumerate() {
         for place in 0..load.under_way {
             tasks.spawn(repeat(client.clone(), load, (number, place), Arc::clone(&records)));
         }
@@ -132,4 +132,5 @@ fn noise(bytes: usize) -> Bytes {
     std::iter::repeat_with(|| random.u8(..)).take(bytes).collect()
 }
 
+const RECORDS: &str = "records";
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
