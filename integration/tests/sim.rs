@@ -4,6 +4,7 @@
 
 use integration::sim::Options;
 use integration::sim::campaign::{Campaign, Summary};
+use integration::sim::service::scripts;
 
 /// Runs it, and insists that no world failed.
 fn run(campaign: &Campaign) -> Summary {
@@ -98,4 +99,31 @@ fn a_hundred_worlds_hold_every_property_and_come_to_rest() {
     assert!(summary.counts.proposals_lost >= campaign.seeds / 10, "leaders forget what they proposed");
     assert!(summary.counts.worlds["level raised"] >= campaign.seeds / 10, "{:?}", summary.counts.worlds);
     assert!(summary.counts.worlds.contains_key("level raised twice"), "{:?}", summary.counts.worlds);
+}
+
+#[test]
+fn histories_of_a_map_are_linearizable_with_liars_lost_disks_and_changes_of_members() {
+    let options = Options { is_service: true, ..Options::default() };
+    let campaign = Campaign { from: 0, seeds: 12, jobs: 2, is_once: true, options, failures_max: 3 };
+    let summary = run(&campaign);
+    summary.check_averages().unwrap();
+    for fault in ["liar", "wiped disk", "member replaced", "all members replaced", "session ended"] {
+        assert!(summary.counts.faults.contains_key(fault), "{fault}");
+    }
+    run(&Campaign { seeds: 1, is_once: false, ..campaign });
+}
+
+/// Berger, Reiser and Bessani, "Making Reads in BFT State Machine Replication Fast, Linearizable, and Live", SRDS 2021:
+/// a client that needs `2f + 1` replies never finishes if the leader isolates `f` correct replicas and does not reply.
+#[test]
+fn berger_reiser_bessani_a_leader_that_isolates_replicas_blocks_neither_reads_nor_writes() {
+    for (n, is_cut_off) in [(4, false), (4, true), (7, true)] {
+        let scripts::Attacked { during, outcome } = scripts::isolating_leader(n, is_cut_off).unwrap();
+        println!("{n} members, cut off: {is_cut_off}: {:?}", during.service);
+        assert_eq!(outcome.violation, None);
+        let count = |what| during.service.get(what).copied().unwrap_or_default();
+        assert!(count("writes") >= 10 && count("ordered reads") + count("unordered reads") >= 20);
+        // Without the isolated members no quorum answers alike, so these reads have finished by being ordered.
+        assert!(!is_cut_off || count("ordered reads") >= 20);
+    }
 }

@@ -50,6 +50,9 @@ struct Args {
     /// A lying client with more names than replicas remember, in every world.
     #[arg(long)]
     crowd: bool,
+    /// Runs a replicated map with clients and changes of its members, not the ordering service.
+    #[arg(long, conflicts_with_all = ["tentative", "crowd", "scenario"])]
+    service: bool,
     /// Runs this one seed only.
     #[arg(long)]
     seed: Option<u64>,
@@ -100,7 +103,7 @@ fn one(args: &Args, seed: u64) -> anyhow::Result<bool> {
 fn options(args: &Args) -> Options {
     let (n, actor) = (args.n, args.actor.clone());
     let (is_crash_only, tentative, has_crowd) = (args.crash_only, args.tentative, args.crowd);
-    Options { n, actor, is_crash_only, tentative, has_crowd, ..Options::default() }
+    Options { n, actor, is_crash_only, tentative, has_crowd, is_service: args.service, ..Options::default() }
 }
 
 fn many(args: &Args) -> anyhow::Result<bool> {

@@ -1,11 +1,12 @@
 //! Runs a range of seeds on several threads.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use super::counts::{Counts, WIDE};
-use super::{Options, Outcome, run};
+use super::{Options, Outcome, run, service};
 
 /// Which seeds to run, and how.
 #[derive(Clone, Debug)]
@@ -103,8 +104,9 @@ impl Campaign {
         let model = if self.options.is_crash_only { " --crash-only" } else { "" };
         let tentative = if self.options.tentative { " --tentative" } else { "" };
         let crowd = if self.options.has_crowd { " --crowd" } else { "" };
+        let service = if self.options.is_service { " --service" } else { "" };
         format!(
-            "cargo run --release -p integration --bin sim -- --seed {seed}{actor}{n}{model}{tentative}{crowd} --trace"
+            "cargo run --release -p integration --bin sim --{service} --seed {seed}{actor}{n}{model}{tentative}{crowd} --trace"
         )
     }
 }
@@ -121,6 +123,9 @@ impl Summary {
     /// # Errors
     /// Which average is too low.
     pub fn check_averages(&self) -> Result<(), String> {
+        if !self.counts.service.is_empty() {
+            return service::check_averages(&self.counts, self.seeds);
+        }
         let decisions = self.mean(self.counts.decisions);
         let faults = self.mean(self.counts.faults_total());
         let changes = self.mean(self.counts.runs_with_regency_change);
@@ -190,24 +195,29 @@ impl Summary {
                 counts.queue_max
             ),
         ];
+        let listed = |kinds: &BTreeMap<&str, u64>| {
+            kinds.iter().map(|(kind, count)| format!("{kind} {count}")).collect::<Vec<_>>().join(", ")
+        };
+        if !counts.service.is_empty() {
+            lines.splice(1..3, [format!("{} decisions, {}", counts.decisions, listed(&counts.service))]);
+            lines.push(format!("faults: {}\nworlds: {}", listed(&counts.faults), listed(&counts.worlds)));
+            return lines.join("\n");
+        }
         if counts.foretold > 0 {
             let (foretold, retractions) = (mean(counts.foretold), mean(counts.retractions));
             lines.push(format!(
                 "per seed: {foretold:.1} blocks signed before their decision, {retractions:.1} times taken back"
             ));
         }
-        let kinds: Vec<String> = counts.faults.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        lines.push(format!("faults: {}", kinds.join(", ")));
-        let tricks: Vec<String> = counts.tricks.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        let tricks = if tricks.is_empty() { "nothing".to_owned() } else { tricks.join(", ") };
+        lines.push(format!("faults: {}", listed(&counts.faults)));
+        let tricks = if counts.tricks.is_empty() { "nothing".to_owned() } else { listed(&counts.tricks) };
         lines.push(format!(
             "configurations: {:.1} per seed, hand-overs: {:.1}; sessions of frontends forgotten: {}; smuggled in vain: {tricks}",
             mean(counts.configurations),
             mean(counts.hand_overs),
             counts.forgotten
         ));
-        let worlds: Vec<String> = counts.worlds.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        lines.push(format!("worlds: {}", worlds.join(", ")));
+        lines.push(format!("worlds: {}", listed(&counts.worlds)));
         lines.join("\n")
     }
 }

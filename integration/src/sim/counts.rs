@@ -72,6 +72,8 @@ pub struct Counts {
     pub hand_overs: u64,
     /// Worlds by their special features.
     pub worlds: BTreeMap<&'static str, u64>,
+    /// What happened in worlds of a replicated service, by kind. Empty for other worlds.
+    pub service: BTreeMap<&'static str, u64>,
     /// Virtual time in nanoseconds.
     pub time: u64,
     /// The part of that time from the end of the faults until the group had settled.
@@ -136,6 +138,10 @@ impl Counts {
         *self.worlds.entry(what).or_default() += 1;
     }
 
+    pub(crate) fn note(&mut self, what: &'static str) {
+        *self.service.entry(what).or_default() += 1;
+    }
+
     pub(crate) fn trick(&mut self, kind: &'static str) {
         *self.tricks.entry(kind).or_default() += 1;
     }
@@ -183,6 +189,9 @@ impl AddAssign<&Self> for Counts {
         }
         for (kind, count) in &other.faults {
             *self.faults.entry(kind).or_default() += count;
+        }
+        for (kind, count) in &other.service {
+            *self.service.entry(kind).or_default() += count;
         }
         self.time += other.time;
         self.settling += other.settling;

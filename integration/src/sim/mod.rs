@@ -5,7 +5,8 @@
 //! [`network`], the disks and the [`keys`] are simulated. The [`plan`] draws all parameters from the seed. [`faults`]
 //! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
 //! phase* all correct replicas must reach the same state. A *liar* is a Byzantine replica, driven by an [`actor`] until
-//! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing.
+//! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing. The worlds of
+//! [`service`] run a replicated map in place of the ordering service.
 //!
 //! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
 
@@ -24,6 +25,7 @@ mod node;
 pub mod plan;
 mod queue;
 pub mod scenarios;
+pub mod service;
 mod settling;
 pub mod trace;
 mod traffic;
@@ -53,6 +55,9 @@ pub struct Outcome {
 /// # Errors
 /// The options are invalid or contradict each other.
 pub fn run(options: &Options) -> anyhow::Result<Outcome> {
+    if options.is_service {
+        return service::run(options);
+    }
     let mut world = world::World::new(options)?;
     world.run();
     Ok(world.into_outcome())

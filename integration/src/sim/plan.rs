@@ -32,6 +32,8 @@ pub struct Options {
     pub tentative: bool,
     /// A lying client has more names than replicas remember, in every world and not in few.
     pub has_crowd: bool,
+    /// A world of a replicated service, not of the ordering service.
+    pub is_service: bool,
     /// How many lines of the trace to keep; none if 0.
     pub lines: usize,
 }
@@ -237,7 +239,7 @@ fn draw_heavy(n: usize, count: usize, random: &mut Rng) -> Voters {
 }
 
 /// The window of open instances: one, a few, or up to sixteen.
-fn draw_alpha(random: &mut Rng) -> u64 {
+pub(crate) fn draw_alpha(random: &mut Rng) -> u64 {
     match random.u8(..5) {
         0 | 1 => 1,
         2 => random.u64(2..=4),
@@ -289,10 +291,10 @@ fn draw_liars(options: &Options, view: &View, random: &mut Rng) -> anyhow::Resul
     Ok(ids.into_iter().take(count).map(|id| (id, draw())).collect())
 }
 
-fn millis(random: &mut Rng, range: std::ops::Range<u64>) -> Duration {
+pub(crate) fn millis(random: &mut Rng, range: std::ops::Range<u64>) -> Duration {
     Duration::from_millis(random.u64(range))
 }
 
-fn micros(random: &mut Rng, range: std::ops::Range<u64>) -> Duration {
+pub(crate) fn micros(random: &mut Rng, range: std::ops::Range<u64>) -> Duration {
     Duration::from_micros(random.u64(range))
 }

@@ -109,48 +109,54 @@ impl Frame {
 pub(crate) type SharedBlock = Rc<CutBlock>;
 
 #[derive(Debug)]
-struct Planned {
+struct Planned<H> {
     key: Reverse<(Time, u64)>,
-    happening: Happening,
+    happening: H,
 }
 
-impl PartialEq for Planned {
+impl<H> PartialEq for Planned<H> {
     fn eq(&self, other: &Self) -> bool {
         self.key == other.key
     }
 }
 
-impl Eq for Planned {}
+impl<H> Eq for Planned<H> {}
 
-impl PartialOrd for Planned {
+impl<H> PartialOrd for Planned<H> {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
+impl<H> Ord for Planned<H> {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.key.cmp(&other.key)
     }
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    planned: BinaryHeap<Planned>,
+#[derive(Debug)]
+pub(crate) struct Queue<H = Happening> {
+    planned: BinaryHeap<Planned<H>>,
     count: u64,
 }
 
-impl Queue {
-    pub fn at(&mut self, time: Time, happening: Happening) {
+impl<H> Default for Queue<H> {
+    fn default() -> Self {
+        Self { planned: BinaryHeap::new(), count: 0 }
+    }
+}
+
+impl<H> Queue<H> {
+    pub fn at(&mut self, time: Time, happening: H) {
         self.count += 1;
         self.planned.push(Planned { key: Reverse((time, self.count)), happening });
     }
 
-    pub fn after(&mut self, now: Time, wait: Duration, happening: Happening) {
+    pub fn after(&mut self, now: Time, wait: Duration, happening: H) {
         self.at(now.after(wait), happening);
     }
 
-    pub fn pop(&mut self) -> Option<(Time, Happening)> {
+    pub fn pop(&mut self) -> Option<(Time, H)> {
         let Planned { key: Reverse((time, _)), happening } = self.planned.pop()?;
         Some((time, happening))
     }

@@ -186,11 +186,8 @@ impl World {
 
     /// Runs until both phases have passed or a property is violated. A panic is a violation.
     pub fn run(&mut self) {
-        let lived = catch_unwind(AssertUnwindSafe(|| self.live()));
-        if let Err(panic) = lived {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            self.fail("no panic", text.unwrap_or_default());
+        if let Some(text) = panic_of(|| self.live()) {
+            self.fail("no panic", text);
         }
     }
 
@@ -303,6 +300,13 @@ impl World {
     pub fn is_honest(&self, place: Place) -> bool {
         self.health[place] != Health::Liar
     }
+}
+
+/// Runs `work`, and returns the text of its panic, if it has one.
+pub(crate) fn panic_of(work: impl FnOnce()) -> Option<String> {
+    let panic = catch_unwind(AssertUnwindSafe(work)).err()?;
+    let text = panic.downcast_ref::<String>().cloned();
+    Some(text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default())
 }
 
 /// Ten replicas under load, liars among them, reach a tenth of this.

@@ -3,7 +3,7 @@
 mod early_disk_loss;
 mod hand_overs;
 mod kind;
-mod nemesis;
+pub(crate) mod nemesis;
 mod upgrade;
 
 use blockcutter::Level;

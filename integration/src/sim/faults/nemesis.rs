@@ -5,10 +5,12 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
 use mod_smart::{FaultModel, Time};
 
 use super::FaultKind;
 use crate::sim::checkers::{Health, Observation};
+use crate::sim::network::Network;
 use crate::sim::node::End;
 use crate::sim::queue::{Happening, Place, Relief};
 use crate::sim::world::{Phase, World};
@@ -145,13 +147,7 @@ impl World {
     }
 
     fn trouble(&mut self, kind: FaultKind) -> bool {
-        let random = &mut self.nemesis.random;
-        match kind {
-            FaultKind::Loss => self.network.loss = random.u32(10..300),
-            FaultKind::Repeat => self.network.repeats = random.u32(50..500),
-            FaultKind::Reorder => self.network.is_reordering = true,
-            _ => self.network.slowness = random.u32(3..40),
-        }
+        trouble(&mut self.network, kind, &mut self.nemesis.random);
         self.relieve_later(Relief::Calm);
         true
     }
@@ -257,9 +253,7 @@ impl World {
 
     /// A time between these two.
     pub fn draw_wait(&mut self, millis: std::ops::Range<u64>) -> Duration {
-        // Short ones are as interesting as long ones.
-        let (low, high) = (millis.start as f64, millis.end as f64);
-        Duration::from_micros((low * (high / low).powf(self.nemesis.random.f64()) * 1000.0) as u64)
+        draw_wait(&mut self.nemesis.random, millis)
     }
 
     fn draw_victim(&mut self) -> Place {
@@ -273,4 +267,20 @@ impl World {
         regencies.sort_unstable();
         regencies.get(regencies.len() / 2).map_or(0, |regency| self.plan.view.leader(*regency).index())
     }
+}
+
+/// Makes all links lose, repeat, reorder or delay messages, until the network is calmed.
+pub(crate) fn trouble(network: &mut Network, kind: FaultKind, random: &mut Rng) {
+    match kind {
+        FaultKind::Loss => network.loss = random.u32(10..300),
+        FaultKind::Repeat => network.repeats = random.u32(50..500),
+        FaultKind::Reorder => network.is_reordering = true,
+        _ => network.slowness = random.u32(3..40),
+    }
+}
+
+/// A time between these two. Short ones are as likely as long ones.
+pub(crate) fn draw_wait(random: &mut Rng, millis: std::ops::Range<u64>) -> Duration {
+    let (low, high) = (millis.start as f64, millis.end as f64);
+    Duration::from_micros((low * (high / low).powf(random.f64()) * 1000.0) as u64)
 }

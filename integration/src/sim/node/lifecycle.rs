@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
 use mod_smart::{Action, Event, ReplicaId};
+use replica_host::journal::Journal;
 
-use super::End;
+use super::disk::SimDisk;
+use super::{Batch, End};
 use crate::sim::queue::{Happening, Place};
 use crate::sim::world::{Phase, World};
 
@@ -58,16 +61,8 @@ impl World {
         node.dies_in = None;
         let now = self.now;
         self.trace.note(now, [4, place as u64, end as u64, 0], || format!("{place} ends: {end:?}"));
-        // The running commit is interrupted at a random operation.
         if let Some(batches) = process.syncing.take() {
-            node.journal_disk.memory().fail_after(self.random.u64(..4), std::io::ErrorKind::Other);
-            for record in batches.iter().flat_map(|batch| &batch.records) {
-                if process.journal.append(record).is_err() {
-                    break;
-                }
-            }
-            // The failure is intended.
-            drop(process.journal.commit());
+            interrupt_commit(&mut process.journal, &node.journal_disk, &batches, &mut self.random);
         }
         node.blocks = process.application.blocks;
         drop((process.journal, process.ledger));
@@ -110,6 +105,18 @@ impl World {
         self.plan_wake(place);
         self.plan_cut_timer(place);
     }
+}
+
+/// Commits these batches up to a random operation of the disk, which fails from then on until it is healed.
+pub(crate) fn interrupt_commit(journal: &mut Journal, disk: &SimDisk, batches: &[Batch], random: &mut Rng) {
+    disk.memory().fail_after(random.u64(..4), std::io::ErrorKind::Other);
+    for record in batches.iter().flat_map(|batch| &batch.records) {
+        if journal.append(record).is_err() {
+            break;
+        }
+    }
+    // The failure is intended.
+    drop(journal.commit());
 }
 
 /// The interval of [`crate::sim::actor::Actor::on_tick`].

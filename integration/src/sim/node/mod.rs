@@ -9,7 +9,7 @@ pub(crate) mod ledger;
 pub(crate) mod lifecycle;
 pub(crate) mod perform;
 mod recovery;
-mod sending;
+pub(crate) mod sending;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

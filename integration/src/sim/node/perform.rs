@@ -215,12 +215,7 @@ impl World {
 
     fn send_decisions(&mut self, place: Place, to: ReplicaId, from: InstanceId) {
         let Some(process) = &mut self.nodes[place].process else { return };
-        let budget = DecisionBudget {
-            interval: self.plan.limits.fetch_interval,
-            interval_bytes_max: DECISIONS_SERVED_BYTES,
-            message_bytes_max: DECISIONS_BYTES,
-            message_decisions_max: DECISIONS_MAX,
-        };
+        let budget = decision_budget(self.plan.limits.fetch_interval);
         let now = process.clock(self.now);
         let allowance = process.allowances.entry(to).or_default();
         let Some(reservation) = budget.reserve(allowance, now) else { return };
@@ -338,6 +333,16 @@ impl World {
             process.wake_at = Some(deadline);
             self.queue.at(deadline, Happening::Wake(place, node.life));
         }
+    }
+}
+
+/// How much of its decision log a replica gives to another in each fetch interval.
+pub(crate) const fn decision_budget(interval: Duration) -> DecisionBudget {
+    DecisionBudget {
+        interval,
+        interval_bytes_max: DECISIONS_SERVED_BYTES,
+        message_bytes_max: DECISIONS_BYTES,
+        message_decisions_max: DECISIONS_MAX,
     }
 }
 

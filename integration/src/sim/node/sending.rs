@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use mod_smart::{Answer, Client, Digest, Event, Message, Recipients, ReplicaId, Request, RequestId, Sealed, Statement};
+use mod_smart::{
+    Answer, Client, Digest, Event, Message, Recipients, ReplicaId, Request, RequestId, Sealed, Statement, Time,
+};
 use replica_host::replica::actions::{Links, Peers};
 
 use super::describe::describe;
@@ -165,12 +167,7 @@ impl World {
 
     /// Transmits a liar's frame, within its rate limit.
     pub fn leave(&mut self, place: Place, outgoing: Outgoing) {
-        let (since, count) = &mut self.nodes[place].sent_lately;
-        if since.after(LIAR_SPAN) <= self.now {
-            (*since, *count) = (self.now, 0);
-        }
-        *count += 1;
-        if *count > LIAR_FRAMES_MAX {
+        if !may_liar_send(&mut self.nodes[place].sent_lately, self.now) {
             return;
         }
         match outgoing {
@@ -205,6 +202,15 @@ impl World {
             self.with_actor(place, |actor, hand| actor.on_push(push, hand));
         }
     }
+}
+
+/// Counts a liar's frame in its current rate window. Returns whether it is within the limit.
+pub(crate) fn may_liar_send((since, count): &mut (Time, u32), now: Time) -> bool {
+    if since.after(LIAR_SPAN) <= now {
+        (*since, *count) = (now, 0);
+    }
+    *count += 1;
+    *count <= LIAR_FRAMES_MAX
 }
 
 /// A liar's rate limit. Two liars that answer each other would otherwise flood the world.

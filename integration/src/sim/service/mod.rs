@@ -1,0 +1,227 @@
+//! Worlds of a replicated map, whose clients' histories must be linearizable.
+//!
+//! Nodes run the real core, journal and checkpoint store, and the real server and succession of `service-protocol`.
+//! Clients run its client. What `replicated-service` does with tasks is done here in virtual time: `replica` stands
+//! for the host, `node` for the sessions and the service's thread, and `supervisor` for the supervisor. `faults` and
+//! `changes` of the members end after a while, `liars` do not, and then all clients and members must go on.
+
+mod changes;
+mod checks;
+mod clients;
+mod faults;
+mod happening;
+mod isolator;
+mod liars;
+mod linearizability;
+mod map;
+mod node;
+mod plan;
+mod recovery;
+mod replica;
+pub mod scripts;
+mod supervisor;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fastrand::Rng;
+use mod_smart::Time;
+use service_protocol::membership::Membership;
+
+use self::checks::Checks;
+use self::clients::{CLIENTS, User};
+use self::happening::{Frame, Happening, Run};
+use self::node::Node;
+use self::plan::{NODES_MAX, Plan};
+use self::replica::Hosted;
+use super::checkers::Violation;
+use super::counts::Counts;
+use super::keys::checksum;
+use super::network::Network;
+use super::queue::{Place, Queue};
+use super::trace::Trace;
+use super::world::panic_of;
+use super::{Options, Outcome};
+
+struct World {
+    plan: Plan,
+    now: Time,
+    queue: Queue<Happening>,
+    network: Network,
+    random: Rng,
+    /// By their places, which are also their ids as members.
+    nodes: Vec<Node>,
+    /// The replicas that run, on all nodes.
+    replicas: BTreeMap<Run, Hosted>,
+    /// Their places follow [`NODES_MAX`]. The first is the administrator.
+    users: Vec<User>,
+    /// All that a node has reached by execution, by their numbers.
+    memberships: Vec<Membership>,
+    /// The one that the administrator has asked for, until it has the result.
+    proposed: Option<Membership>,
+    /// Since when no fault is injected.
+    calm_since: Option<Time>,
+    is_settled: bool,
+    /// The last number that was given to a run, a caller, an operation or a moment of the history.
+    last_number: u64,
+    checks: Checks,
+    counts: Counts,
+    trace: Trace,
+    violation: Option<Violation>,
+}
+
+/// Runs the world of a seed to its end.
+pub(super) fn run(options: &Options) -> anyhow::Result<Outcome> {
+    let mut random = Rng::with_seed(options.seed ^ 0x5e21_71ce);
+    let mut world = World::new(Plan::of(options, &mut random)?, random, options.lines)?;
+    world.queue.after(world.now, Duration::from_millis(600), Happening::Fault);
+    world.plan_change();
+    world.pass(world.plan.safety);
+    Ok(world.finish())
+}
+
+/// Checks that so many seeds did enough work for their histories to mean something.
+pub(super) fn check_averages(counts: &Counts, seeds: u64) -> Result<(), String> {
+    let count = |what| counts.service.get(what).copied().unwrap_or_default();
+    let least = [(clients::UNORDERED, 50.0), (clients::ORDERED, 5.0), (clients::WRITES, 30.0), (changes::CHANGES, 0.5)];
+    match least.into_iter().find(|(what, least)| (count(*what) as f64) < least * seeds as f64) {
+        Some((what, _)) => Err(format!("only {} {what} in {seeds} seeds", count(what))),
+        None => Ok(()),
+    }
+}
+
+impl World {
+    fn new(plan: Plan, mut random: Rng, lines: usize) -> anyhow::Result<Self> {
+        let first = plan.membership(None, &(0..plan.n).collect::<Vec<_>>(), &mut random)?;
+        let mut world = Self {
+            network: Network::new(NODES_MAX + CLIENTS, plan.delays, plan.distances, random.fork()),
+            plan,
+            now: Time(1_000_000),
+            queue: Queue::default(),
+            random,
+            nodes: Vec::new(),
+            replicas: BTreeMap::new(),
+            users: Vec::new(),
+            memberships: vec![first.clone()],
+            proposed: None,
+            calm_since: None,
+            is_settled: false,
+            last_number: 0,
+            checks: Checks::default(),
+            counts: Counts::default(),
+            trace: if lines > 0 { Trace::written(lines) } else { Trace::hashed() },
+            violation: None,
+        };
+        // The report tells a service's counts from others by their not being empty.
+        world.counts.note("memberships");
+        world.enlist(&first, &first);
+        for at in 0..CLIENTS {
+            let user = world.new_user(at, first.clone());
+            world.users.push(user);
+            world.queue.after(world.now, Duration::from_millis(30), Happening::Invoke(at));
+        }
+        Ok(world)
+    }
+
+    /// Runs for so long, unless it settles or a property is violated first. A panic is a violation.
+    fn pass(&mut self, span: Duration) {
+        let end = self.now.after(span);
+        self.queue.at(end, Happening::Pause);
+        let live = || {
+            while self.violation.is_none() && !self.is_settled && self.now < end {
+                let Some((at, happening)) = self.queue.pop() else { return };
+                self.now = self.now.max(at);
+                self.happen(happening);
+            }
+        };
+        if let Some(text) = panic_of(live) {
+            self.fail("no panic", text);
+        }
+    }
+
+    /// Ends the faults, waits until all is well, and judges the history.
+    fn finish(mut self) -> Outcome {
+        self.end_faults();
+        self.pass(LIVENESS);
+        if !self.is_settled && self.admit_late_members() {
+            self.pass(LIVENESS);
+        }
+        self.check_history();
+        if !self.is_settled {
+            self.fail("liveness", self.unsettled().join("; "));
+        }
+        self.counts.settling = self.now.0 - self.calm_since.map_or(0, |since| since.0);
+        (self.counts.settling_max, self.counts.time) = (self.counts.settling, self.now.0);
+        self.counts.events = self.trace.events();
+        let (hash, story) = (self.trace.hash(), self.trace.into_lines().collect());
+        Outcome { counts: self.counts, violation: self.violation, hash, story, course: None }
+    }
+
+    fn happen(&mut self, happening: Happening) {
+        match happening {
+            Happening::Frame { from, to, frame } => self.arrive(from, to, frame),
+            Happening::Start(place) => self.start(place),
+            Happening::Execute(place) => self.execute(place),
+            Happening::Changed(place) => self.on_changed(place),
+            Happening::Probe(place, life) => self.probe(place, life),
+            Happening::Wake(run) => self.wake(run),
+            Happening::Tick(run) => self.tick(run),
+            Happening::Synced(run) => self.synced(run),
+            Happening::Stored(run, stored) => self.stored(run, *stored),
+            Happening::Leaving(run, to, bytes) => self.leave(run, to, bytes),
+            Happening::Invoke(at) => self.invoke_any(at),
+            Happening::UserWake(at) => self.poll_user(at, None),
+            Happening::Change => self.change(),
+            Happening::Fault => self.strike_again(),
+            Happening::FaultAt(place) => self.strike(place),
+            Happening::Relief(relief) => self.relieve(relief),
+            Happening::Look => self.look(),
+            Happening::Pause => {}
+        }
+    }
+
+    fn transmit(&mut self, from: Place, to: Place, frame: &Frame) {
+        for at in self.network.arrivals(self.now, from, to).into_iter().flatten() {
+            self.queue.at(at, Happening::Frame { from, to, frame: frame.clone() });
+        }
+        self.counts.queue_max = self.counts.queue_max.max(self.queue.len());
+    }
+
+    fn arrive(&mut self, from: Place, to: Place, frame: Frame) {
+        let (Frame::Message(_, bytes) | Frame::ToMember(_, bytes) | Frame::ToClient(_, bytes)) = &frame;
+        let sum = checksum(0, &bytes[..bytes.len().min(64)]);
+        if !matches!(frame, Frame::Message(..)) {
+            self.trace.note(self.now, [1, from as u64, to as u64, sum], || format!("{to} < {from}  {frame}"));
+        }
+        match frame {
+            Frame::Message(membership, bytes) => self.take_message(to, from, membership, bytes),
+            Frame::ToMember(link, bytes) => self.serve(to, link, bytes),
+            Frame::ToClient(link, bytes) if to < NODES_MAX => self.supervisor_hears(from, link, bytes),
+            Frame::ToClient(link, bytes) => self.user_hears(from, link, bytes),
+        }
+    }
+
+    fn newest(&self) -> &Membership {
+        &self.memberships[self.memberships.len() - 1]
+    }
+
+    const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn fail(&mut self, property: &'static str, what: String) {
+        if self.violation.is_none() {
+            self.trace.say(self.now, || format!("VIOLATION of {property}: {what}"));
+            self.violation = Some(Violation { property, what });
+        }
+    }
+
+    /// A step that cannot fail on a sound disk, or with the bytes of a correct sender.
+    fn expect<T>(&mut self, result: Result<T, impl std::fmt::Display>) -> Option<T> {
+        result.map_err(|error| self.fail("no error", error.to_string())).ok()
+    }
+}
+
+/// How long after the last fault all must be well.
+const LIVENESS: Duration = Duration::from_secs(45);
