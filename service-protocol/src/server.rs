@@ -89,9 +89,11 @@ impl<S: Service> Server<S> {
     }
 
     /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
+    ///
+    /// Those of `f + 1` members are too few: the time is then the lowest of them, which a liar chooses.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.membership().view().is_any_correct(self.clocks)
+        self.membership().view().is_quorum(self.clocks)
     }
 
     /// Goes on from an image, unless that is of an earlier membership.

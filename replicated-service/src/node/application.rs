@@ -52,6 +52,8 @@ impl Hosted {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
         self.snapshot = Some(image.encode());
         self.execution.send(Job::Restore(image));
+        // The state may include the reading that this member waits for, and others need its clock to begin serving.
+        self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         Ok(())
     }
 }

@@ -249,6 +249,16 @@ fn one_wrong_clock_does_not_set_the_time_where_members_only_crash() {
     let mut member = Member::from(Server::new(Log::default(), crash_only).image());
     member.deliver(1, &[reading(3, u64::MAX)]);
     assert!(!member.0.is_serving(), "it has no time yet");
-    member.deliver(2, &[reading(0, 10)]);
+    member.deliver(2, &[reading(0, 10), reading(1, 10)]);
     assert_eq!((member.0.is_serving(), member.execute(call(1, 1, None, "time"))), (true, result("10")));
+}
+
+#[test]
+fn a_member_does_not_serve_while_one_false_clock_sets_the_time() {
+    let mut member = Member::new();
+    member.deliver(1, &[reading(0, 5_000), reading(3, 1)]);
+    assert!(!member.0.is_serving());
+    member.deliver(2, &[reading(1, 5_001)]);
+    assert!(member.0.is_serving());
+    assert_eq!(member.execute(call(1, 1, None, "time")), result("5000"));
 }

@@ -247,6 +247,7 @@ impl World {
             }
             Action::InstallState { .. } => unreachable!("every node enables the reuse of chunks"),
             Action::InstallPieces { checkpoint: stable, sessions, pieces } => {
+                hosted.work.reading_due = hosted.work.reading_due.min(self.now.after(READING_INTERVAL));
                 let Some(image) = self.expect(Image::decode(pieces)) else { return };
                 let checkpoint =
                     SharedCheckpoint { instance: stable.instance(), sessions, application: image.encode() };
