@@ -149,8 +149,7 @@ impl<S: Service> Server<S> {
 
     /// Answers a query, now or after a later decision.
     ///
-    /// `accepted` is the highest instance in which the replica of that membership had sent an ACCEPT in this run when
-    /// the query arrived. It is `None` if the replica does not run, or has lost its votes with its disk.
+    /// `accepted` is [`last_accepted`] of that membership's replica when the query arrived, or `None` if it does not run.
     pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut impl Extend<Message>) {
         let may_ask = self.is_in(query.membership) && self.membership().admits(query.peer.client);
         let has_room = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
@@ -181,6 +180,15 @@ impl<S: Service> Server<S> {
     fn answer(&self, query: Query) -> Message {
         query.answer(self.executor.query(query.operation.clone()).ok())
     }
+}
+
+/// The highest instance that a query must wait for at a replica, unless that has lost its votes with its disk.
+///
+/// `sent` is its highest ACCEPT in this run. A readmitted replica covers those that it has forgotten by what it has
+/// `delivered`, and those decisions may still be on their way to the service.
+#[must_use]
+pub fn last_accepted(is_silent: bool, delivered: InstanceId, sent: InstanceId) -> Option<InstanceId> {
+    (!is_silent).then_some(sent.max(delivered))
 }
 
 impl Query {

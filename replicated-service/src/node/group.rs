@@ -18,6 +18,7 @@ use replica_host::replica::{self, CHECKPOINTS, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
 use service_protocol::membership::Membership;
+use service_protocol::server::last_accepted;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -51,8 +52,8 @@ pub(super) struct Group {
 impl Group {
     /// See [`service_protocol::server::Server::query`].
     pub(super) fn accepted(&self) -> Option<InstanceId> {
-        let is_silent = self.status.borrow().is_silent;
-        (!is_silent).then(|| InstanceId(self.accepted.load(Ordering::SeqCst)))
+        let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
+        last_accepted(is_silent, delivered, InstanceId(self.accepted.load(Ordering::SeqCst)))
     }
 }
 

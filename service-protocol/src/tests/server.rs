@@ -11,7 +11,7 @@ use crate::identity::{Caller, Peer};
 use crate::limits::{CALLERS_MAX, OPERATION_BYTES_MAX};
 use crate::message::{ToClient, ToMember};
 use crate::outcome::{Failure, Outcome};
-use crate::server::{Messages, Query, Server};
+use crate::server::{Messages, Query, Server, last_accepted};
 use crate::service::{At, BadState, Service, State};
 
 /// Keeps its operations as pages, and answers with their number.
@@ -261,4 +261,14 @@ fn a_member_does_not_serve_while_one_false_clock_sets_the_time() {
     member.deliver(2, &[reading(1, 5_001)]);
     assert!(member.0.is_serving());
     assert_eq!(member.execute(call(1, 1, None, "time")), result("5000"));
+}
+
+#[test]
+fn a_readmitted_member_answers_only_when_its_service_has_caught_up_with_its_replica() {
+    let accepted = |is_silent| last_accepted(is_silent, InstanceId(40), InstanceId(0)).map(|instance| instance.0);
+    let mut member = Member::new();
+    member.deliver(39, &[]);
+    assert_eq!(member.query(accepted(true)), [None]);
+    assert_eq!(member.query(accepted(false)), []);
+    assert_eq!(answers(member.deliver(40, &[call(1, 1, None, "x")])), [Some(text("1"))]);
 }

@@ -11,7 +11,7 @@ use service_protocol::executor::Image;
 use service_protocol::identity::{Caller, Peer, PublicKey};
 use service_protocol::membership::Membership;
 use service_protocol::message::{Status, ToClient, ToMember};
-use service_protocol::server::{Messages, Query, Server};
+use service_protocol::server::{Messages, Query, Server, last_accepted};
 use service_protocol::succession::{Lineage, Successor};
 
 use super::World;
@@ -206,7 +206,8 @@ impl World {
                 }
             }
             ToMember::Query { membership, id, operation } => {
-                let accepted = group(membership).filter(|it| !it.replica.is_silent()).map(|it| it.work.accepted);
+                let accepted = group(membership)
+                    .and_then(|it| last_accepted(it.replica.is_silent(), it.replica.delivered(), it.work.accepted));
                 self.push_job(place, Job::Query(Query { peer, membership, id, operation }, accepted));
             }
             ToMember::FetchManifest { membership } => {
