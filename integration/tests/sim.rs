@@ -127,3 +127,8 @@ fn berger_reiser_bessani_a_leader_that_isolates_replicas_blocks_neither_reads_no
         assert!(!is_cut_off || count("ordered reads") >= 20);
     }
 }
+
+#[test]
+fn an_old_group_runs_until_the_next_has_begun_although_all_have_heard_of_the_change() {
+    assert_eq!(scripts::change_known_by_hearsay().unwrap().violation, None);
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::{Decision, Event, InstanceId, Manifest, Request, Sealed, Time};
+use mod_smart::{Decision, Event, InstanceId, Manifest, Request, Sealed, Time, Voters};
 use replica_host::checkpoint::CheckpointStore;
 use service_protocol::command::validate;
 use service_protocol::executor::Image;
@@ -72,6 +72,8 @@ pub(super) struct Inquiry {
     /// Who has replaced the newest membership, and who knows that the one before is replaced.
     pub successor: Successor,
     pub known: Option<Successor>,
+    /// The members that say that the newest group has begun.
+    pub begun: Voters,
     /// The founding state of the newest one.
     pub manifests: Vec<(PublicKey, Manifest)>,
     pub chunks: BTreeMap<u32, Bytes>,
@@ -81,7 +83,7 @@ impl Inquiry {
     pub fn of(lineage: &Lineage) -> Self {
         let (successor, known) =
             (Successor::of(lineage.newest().clone()), lineage.previous().cloned().map(Successor::of));
-        Self { successor, known, manifests: Vec::new(), chunks: BTreeMap::new() }
+        Self { successor, known, begun: Voters::NONE, manifests: Vec::new(), chunks: BTreeMap::new() }
     }
 }
 

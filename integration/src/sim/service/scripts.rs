@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use fastrand::Rng;
 
 use super::liars::{Deceit, Liar};
@@ -43,6 +43,31 @@ pub fn isolating_leader(n: usize, is_cut_off: bool) -> anyhow::Result<Attacked> 
     ensure!(world.leader() == Some(leader), "the attacker has lost the lead");
     ensure!(world.counts.service.contains_key(isolator::WITHHELD), "no proposal was withheld");
     Ok(Attacked { during: world.counts.clone(), outcome: world.finish() })
+}
+
+/// All four members are replaced. One correct member and a liar, which keeps the founding state to itself, execute the
+/// change. The other two hear nothing of the consensus for a while, and learn of the change by asking.
+///
+/// # Errors
+/// The accident did not take place as described.
+pub fn change_known_by_hearsay() -> anyhow::Result<Outcome> {
+    let mut world = calm_world(4)?;
+    world.plan.work = Duration::ZERO;
+    ensure!(world.propose(&[4, 5, 6, 7]), "the change was not sent");
+    for _ in 0..100_000 {
+        if world.newest().number() == 0 {
+            world.pass(Duration::from_micros(10));
+        }
+    }
+    let has_state = |world: &World, place: usize| world.nodes[place].folder.foundings.contains_key(&1);
+    let behind: Vec<_> = (0..4).filter(|place| !has_state(&world, *place)).collect();
+    let [liar, one, other] = behind[..] else { bail!("{behind:?} have not executed the change") };
+    world.nodes[liar].liar = Some(Liar { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });
+    (world.nodes[one].is_deaf, world.nodes[other].is_deaf) = (true, true);
+    world.pass(Duration::from_secs(5));
+    let knows = |place: usize| world.nodes[place].process.as_ref().is_some_and(|it| it.lineage.newest().number() == 1);
+    ensure!([one, other].into_iter().all(|place| knows(place) && !has_state(&world, place)), "there was no hearsay");
+    Ok(world.finish())
 }
 
 /// So many correct members that have begun to serve.

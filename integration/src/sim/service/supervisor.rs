@@ -13,7 +13,7 @@ use service_protocol::identity::{Caller, Peer};
 use service_protocol::membership::Membership;
 use service_protocol::message::{Status, ToClient, ToMember};
 use service_protocol::server::Server;
-use service_protocol::succession::Lineage;
+use service_protocol::succession::{Lineage, Successor, has_begun};
 
 use super::World;
 use super::happening::{Frame, Happening, Link};
@@ -149,7 +149,7 @@ impl World {
         let Some(process) = self.nodes[place].process.as_ref().filter(|process| process.life == life) else { return };
         let progressed = process.current.and_then(|run| self.replicas.get(&run)?.work.progressed);
         let is_deciding = progressed.is_some_and(|at| self.now < at.after(STALL));
-        let newest = (!is_deciding).then(|| process.lineage.newest().clone());
+        let newest = (!is_deciding || is_retiring(place, process)).then(|| process.lineage.newest().clone());
         let retiring = process.lineage.previous().filter(|_| is_retiring(place, process)).cloned();
         for asked in newest.into_iter().chain(retiring) {
             let ping = ToMember::Ping { membership: asked.number(), awaited: None };
@@ -196,18 +196,21 @@ impl World {
     fn on_status(&mut self, place: Place, from: Place, asked: u64, status: &Status) {
         let Some(process) = &mut self.nodes[place].process else { return };
         let Some(member) = process.lineage.get(asked).and_then(|it| it.replica_of(key_of(from))) else { return };
-        if asked == process.lineage.newest().number() {
-            if let Some(next) = process.inquiry.successor.on_status(member, status) {
-                self.adopt(place, &next);
+        let (is_retiring, newest, inquiry) =
+            (is_retiring(place, process), process.lineage.newest(), &mut process.inquiry);
+        if asked == newest.number() {
+            if let Some(next) = inquiry.successor.on_status(member, status) {
+                return self.adopt(place, &next);
             }
-        } else if asked + 1 == process.lineage.newest().number()
-            && is_retiring(place, process)
-            && let Some(known) = &mut process.inquiry.known
-        {
+            if status.is_serving {
+                inquiry.begun.insert(member);
+            }
+        } else if let Some(known) = inquiry.known.as_mut().filter(|_| asked + 1 == newest.number()) {
             known.on_status(member, status);
-            if known.is_widely_known() {
-                self.retire(place);
-            }
+        }
+        let is_known = inquiry.known.as_ref().is_some_and(Successor::is_widely_known);
+        if is_retiring && is_known && has_begun(newest, inquiry.begun) {
+            self.retire(place);
         }
     }
 
