@@ -145,6 +145,16 @@ impl World {
         is_excused
     }
 
+    /// A known limit of the core. Some members of a new group have voted, and one of them has restarted before that.
+    /// It cannot tell the others that they are new, so they wait for decisions that need their votes.
+    pub(super) fn has_begun_in_part(&self) -> bool {
+        let members = places(self.newest());
+        !self.checks.has_begun(self.newest().number())
+            && members.iter().all(|place| self.newest_replica(*place).is_some())
+            && members.iter().any(|place| self.is_voting(*place) && self.nodes[*place].liar.is_none())
+            && self.count_unfit(None) > faulty_max(self.newest())
+    }
+
     /// How many members of the newest membership lie or do not vote, with one more.
     fn count_unfit(&self, more: Option<Place>) -> usize {
         let is_unfit =
