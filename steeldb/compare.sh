@@ -82,11 +82,11 @@ options="-k $work/lone -c listen_addresses= -c default_transaction_isolation='re
 (enter lone && as_postgres pg_ctl start -D "$work/lone/data" -l "$work/lone/log" -o "$options" >/dev/null)
 "$steeldb" init "$work/group" >/dev/null
 for member in 1 2 3 4; do
-    (enter "replica$member" && RUST_LOG=warn exec "$steeldb" replica "$work/group" "$member") &
+    (enter "replica$member" && RUST_LOG=error,steeldb=info exec "$steeldb" replica "$work/group" "$member") &
     started+=($!)
 done
 mkdir "$work/steeldb"
-(enter proxy && RUST_LOG=warn exec "$steeldb" proxy "$work/group" --socket "$work/steeldb") &
+(enter proxy && RUST_LOG=error,steeldb=info exec "$steeldb" proxy "$work/group" --socket "$work/steeldb") &
 started+=($!)
 for _ in {1..120}; do
     if tool steeldb "'$programs/psql' -Xqc 'SELECT 1'" >/dev/null 2>&1; then break; fi
@@ -103,6 +103,10 @@ tool lone "'$programs/psql' -Xq -c 'VACUUM ANALYZE' -c CHECKPOINT"
 for socket in "$work"/group/postgres-*; do
     "$programs/psql" -Xq -h "$socket" -p 5432 -U owner -d steeldb -c 'VACUUM ANALYZE' -c CHECKPOINT
 done
+
+# A first run is not counted: it opens connections, fills caches, and has the first checkpoint write all tables.
+for system in lone steeldb; do tool "$system" "$run" >/dev/null; done
+settle
 
 declare -A before
 for quota in none "$@"; do

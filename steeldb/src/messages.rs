@@ -8,8 +8,11 @@ use sha2::{Digest, Sha256};
 #[derive(Clone, PartialEq, Message)]
 pub struct Operation {
     /// What is to be done.
-    #[prost(oneof = "Action", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "Action", tags = "1, 2, 4")]
     pub action: Option<Action>,
+    /// Transactions to end first, unchecked and without effect.
+    #[prost(uint64, repeated, tag = "3")]
+    pub aborted: Vec<u64>,
 }
 
 /// The kinds of [`Operation`].
@@ -21,9 +24,6 @@ pub enum Action {
     /// Checks the answers of a transaction, and ends it.
     #[prost(message, tag = "2")]
     Finish(Finish),
-    /// Ends this transaction unchecked and without effect.
-    #[prost(uint64, tag = "3")]
-    Abort(u64),
     /// Replaces the master of this term, unless that has happened.
     #[prost(uint64, tag = "4")]
     Depose(u64),
@@ -32,7 +32,7 @@ pub enum Action {
 impl Action {
     /// The bytes to invoke.
     pub fn into_operation(self) -> Bytes {
-        Operation { action: Some(self) }.encode_to_vec().into()
+        Operation { action: Some(self), aborted: Vec::new() }.encode_to_vec().into()
     }
 }
 

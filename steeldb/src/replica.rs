@@ -118,20 +118,21 @@ impl Engine {
         for transaction in self.register.expired(now_ms) {
             self.close(transaction).await?;
         }
-        match Operation::decode(operation).ok().and_then(|operation| operation.action) {
+        let Ok(Operation { action, aborted }) = Operation::decode(operation) else {
+            return Ok(Outcome::failed("08P01"));
+        };
+        let owner = owner(at.client(), at.caller());
+        for transaction in aborted {
+            if self.register.owned(transaction, &owner).is_some() {
+                self.close(transaction).await?;
+            }
+        }
+        match action {
             Some(Action::Begin(())) => self.begin(at, now_ms).await,
-            Some(Action::Finish(finish)) => {
-                match self.register.owned(finish.transaction, &owner(at.client(), at.caller())) {
-                    Some(open) => self.finish(open.clone(), finish).await,
-                    None => Ok(Outcome::of(Verdict::Conflict)),
-                }
-            }
-            Some(Action::Abort(transaction)) => {
-                if self.register.owned(transaction, &owner(at.client(), at.caller())).is_some() {
-                    self.close(transaction).await?;
-                }
-                Ok(Outcome::of(Verdict::Done))
-            }
+            Some(Action::Finish(finish)) => match self.register.owned(finish.transaction, &owner) {
+                Some(open) => self.finish(open.clone(), finish).await,
+                None => Ok(Outcome::of(Verdict::Conflict)),
+            },
             Some(Action::Depose(term)) => {
                 if !self.register.depose(term, at.client().to_string(), now_ms) {
                     return Ok(Outcome::of(Verdict::Conflict));
@@ -139,7 +140,7 @@ impl Engine {
                 tracing::warn!("member {} is master now, at the request of {}", self.master_at(at), at.client());
                 Ok(Outcome::of(Verdict::Done))
             }
-            None => Ok(Outcome::failed("08P01")),
+            None => Ok(Outcome::of(Verdict::Done)),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Which statements a replica runs, and what it must know of them beforehand.
 //!
-//! Replicas send each statement in a Parse message, where PostgreSQL accepts only one. So its first words say what it is,
-//! and no COMMIT can hide behind them. What words cannot show, `postgres/setup.sql` refuses inside the database.
+//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words say
+//! what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup.sql` refuses in the database.
 
 mod tokens;
 

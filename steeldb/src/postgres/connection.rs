@@ -89,6 +89,15 @@ impl Connection {
         }
     }
 
+    /// Queues a step and a Sync. A simple query costs PostgreSQL less, and without a semicolon it is one statement too.
+    pub fn queue_single(&mut self, step: &Step, sql: &str) {
+        if step.mode() == Mode::Run && step.types.is_empty() && step.binding.is_empty() && !sql.contains([';', '$']) {
+            return self.queue_query(sql);
+        }
+        self.queue_step(step, sql);
+        self.queue_sync();
+    }
+
     /// PostgreSQL sends answers at a Sync, and after an error it skips all steps up to the next.
     pub fn queue_sync(&mut self) {
         wire::put(&mut self.output, b'S', &[]);

@@ -9,11 +9,16 @@ use replicated_service::Client;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{MASTER_PATIENCE, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
-use crate::messages::{Action, Answer, Failure, Finish, Outcome, Question, RowOrder, Step, Transcript, Verdict};
+use crate::messages::{
+    Action, Answer, Failure, Finish, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
+};
 
 /// No replica can confirm a conflict at the master. So a master is replaced when this many transactions fail in a row,
 /// for longer than the patience, with no write committed between them.
 const FAILURES_MAX: u32 = 20;
+
+/// An abort waits this long for another operation to travel with, such as the BEGIN of the next attempt.
+const ABORT_DELAY: Duration = Duration::from_millis(20);
 
 const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -22,15 +27,19 @@ pub struct Group {
     client: Client,
     /// The count of such failures, and when the first was.
     failures: Mutex<Option<(u32, Instant)>>,
+    /// Dropped transactions that the replicas have not been told of.
+    aborted: Mutex<Vec<u64>>,
 }
 
 impl Group {
     pub fn new(client: Client) -> Self {
-        Self { client, failures: Mutex::default() }
+        Self { client, failures: Mutex::default(), aborted: Mutex::default() }
     }
 
-    async fn order(&self, action: Action) -> Result<Outcome, String> {
-        let result = self.client.invoke(action.into_operation()).await.map_err(|error| error.to_string())?;
+    async fn order(&self, action: impl Into<Option<Action>>) -> Result<Outcome, String> {
+        let aborted = std::mem::take(&mut *self.aborted.lock().unwrap_or_else(PoisonError::into_inner));
+        let operation = Operation { action: action.into(), aborted }.encode_to_vec();
+        let result = self.client.invoke(operation).await.map_err(|error| error.to_string())?;
         Outcome::decode(result).map_err(|_| "the group is not a steeldb".to_owned())
     }
 
@@ -150,7 +159,13 @@ impl Drop for Transaction {
     fn drop(&mut self) {
         if let (true, Ok(runtime)) = (self.is_open, tokio::runtime::Handle::try_current()) {
             let (group, transaction) = (self.group.clone(), self.begun.transaction);
-            runtime.spawn(async move { group.order(Action::Abort(transaction)).await });
+            group.aborted.lock().unwrap_or_else(PoisonError::into_inner).push(transaction);
+            runtime.spawn(async move {
+                sleep(ABORT_DELAY).await;
+                if group.aborted.lock().unwrap_or_else(PoisonError::into_inner).contains(&transaction) {
+                    let _ = group.order(None).await;
+                }
+            });
         }
     }
 }

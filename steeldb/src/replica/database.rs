@@ -201,7 +201,7 @@ struct Precedence {
 }
 
 impl Precedence {
-    /// Waits for the work of this process, and ends every transaction that blocks it.
+    /// Waits for the work of this process, and ends every transaction or autovacuum that blocks it.
     async fn enforce<T>(&mut self, process: u32, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         let mut pause = if self.master.is_busy() { PAUSE_MIN } else { PAUSE_MAX };
@@ -217,7 +217,8 @@ impl Precedence {
     async fn terminate(&mut self, processes: &str) -> Result<()> {
         let sql = format!(
             "SELECT pid FROM unnest({processes}) pid WHERE CASE \
-             WHEN (SELECT usesysid FROM pg_stat_get_activity(pid)) = 'client'::regrole THEN pg_terminate_backend(pid) END"
+             WHEN (SELECT usesysid FROM pg_stat_get_activity(pid)) = 'owner'::regrole THEN false \
+             ELSE pg_terminate_backend(pid) END"
         );
         for process in self.owner.run(&sql).await? {
             self.master.forget(std::str::from_utf8(&process)?.parse()?);

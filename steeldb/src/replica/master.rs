@@ -113,8 +113,7 @@ impl Master {
         if speculation.bytes > SCRIPT_BYTES_MAX {
             return Err(Failure::new("53400", "the statements of the transaction are too long; split it"));
         }
-        speculation.connection.queue_step(&step, &statement.sql);
-        speculation.connection.queue_sync();
+        speculation.connection.queue_single(&step, &statement.sql);
         if is_first {
             speculation.connection.ready().await.map_err(|_| gone())?;
         }

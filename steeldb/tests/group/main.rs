@@ -6,7 +6,7 @@ mod support;
 use bytes::Bytes;
 use prost::Message;
 use replicated_service::{Client, LocalGroup};
-use steeldb::messages::{Action, Answer, Finish, Outcome, RowOrder, Step, Transcript, Verdict};
+use steeldb::messages::{Action, Answer, Finish, Outcome, Question, RowOrder, Step, Transcript, Verdict};
 use support::Group;
 
 /// One group serves all cases, because starting one takes most of the time.
@@ -70,6 +70,10 @@ fn statements_behave_as_on_one_database(group: &Group) {
     psql.ok("ROLLBACK TO s; COMMIT");
     psql.ok("BEGIN; DELETE FROM notes; ROLLBACK");
     assert_eq!(psql.ok("SELECT k FROM notes ORDER BY k DESC"), "2 1");
+
+    // A connection that ends takes its locks with it.
+    group.connect().ok("BEGIN; DELETE FROM notes");
+    assert_eq!(psql.ok("BEGIN; SELECT k FROM notes WHERE k = 1 FOR UPDATE"), "1");
 }
 
 fn what_could_differ_or_escape_is_refused(group: &Group) {
@@ -132,6 +136,13 @@ fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
             (&[update], transcript.digest(), Verdict::Done),
         ] {
             let transaction = order(Action::Begin(())).await.transaction;
+            // Nor does the master commit when it is asked to directly.
+            if verdict != Verdict::Done {
+                for sql in ["DELETE FROM notes; COMMIT", "COMMIT"] {
+                    let question = Question { transaction, step: Some(Step::run(sql)) }.encode_to_vec();
+                    assert!(Answer::decode(client.ask(1, question).await.unwrap()).unwrap().failure.is_some());
+                }
+            }
             let finish =
                 Finish { transaction, script: script.iter().copied().map(Step::run).collect(), digest, commit: true };
             let foreign = Finish { transaction: transaction - 1, ..finish.clone() };
