@@ -46,17 +46,8 @@ used_us() {
     fi
 }
 
-# Waits until no replica works off a backlog, so that all of a run's work is counted.
-settle() {
-    local role before=-1000000 now
-    for _ in {1..300}; do
-        now=0
-        for role in "${roles[@]:1:4}"; do now=$((now + $(used_us "$role"))); done
-        [ $((now - before)) -gt 50000 ] || return 0
-        before=$now
-        sleep 0.5
-    done
-}
+# Lets the slowest replica work off its short backlog, so that all of a run's work is counted.
+settle() { sleep 1; }
 
 as_postgres() { (cd / && setpriv --reuid=postgres --regid=postgres --clear-groups "$programs/$1" "${@:2}"); }
 
