@@ -10,9 +10,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use replicated_service::{Client, ClientConfig, LocalGroup, SecretKey};
 use tempfile::TempDir;
 
 const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
+
+/// Enough for a very busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 pub struct Group {
     /// The members, and the proxy as 0.
@@ -43,7 +47,7 @@ impl Group {
         Some(group)
     }
 
-    pub fn folder(&self) -> PathBuf {
+    fn folder(&self) -> PathBuf {
         self.work.path().join("group")
     }
 
@@ -102,6 +106,13 @@ impl Group {
         Psql(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
     }
 
+    /// A client beside the proxy, with one of the group's keys.
+    pub async fn connect_with(&self, key_file: &str) -> Client {
+        let membership = LocalGroup::open(self.folder()).unwrap().membership().clone();
+        let key = SecretKey::load(self.folder().join(key_file)).unwrap();
+        Client::connect(ClientConfig::new(membership, key).timeout(PATIENCE)).await.unwrap()
+    }
+
     pub fn pgbench(&self, script: &str, arguments: &[&str]) {
         let file = self.work.path().join("script.sql");
         fs::write(&file, script).unwrap();
@@ -126,7 +137,7 @@ impl Group {
     }
 
     pub fn await_that(&self, what: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(120);
+        let deadline = Instant::now() + PATIENCE;
         while !holds() {
             assert!(Instant::now() < deadline, "not in time: {what}");
             std::thread::sleep(Duration::from_millis(250));
