@@ -43,7 +43,7 @@ const CLOCK_KEYWORDS: [&str; 5] = ["current_timestamp", "current_date", "current
 const CLOCK_FUNCTIONS: [&str; 4] = ["now", "transaction_timestamp", "statement_timestamp", "clock_timestamp"];
 
 /// With these, as with the catalogs, an answer can depend on what no lock protects, or on the connection.
-const UNSTABLE: [&str; 5] = ["conflict", "locked", "nowait", "show", "current_setting"];
+const UNSTABLE: [&str; 4] = ["conflict", "show", "current_setting", "information_schema"];
 
 /// These show where and when a replica stored a row.
 const PHYSICAL: [&str; 7] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid", "tablesample"];
@@ -68,15 +68,16 @@ pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
             _ if PHYSICAL.iter().any(|name| name.eq_ignore_ascii_case(token.unquoted())) => {
                 return Err(Failure::unsupported(format!("{} differs between replicas; use a key", token.text)));
             }
+            _ if is_unstable(token.unquoted()) => is_stable = false,
             Class::QuotedName => {}
+            // They would see the locks of unordered transactions, which only the master has, also at the COMMIT.
+            Class::Word if token.is("nowait") || (token.is("locked") && previous.is("skip")) => {
+                return Err(Failure::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
+            }
             Class::Word => {
                 let is_called = tokens.peek().is_some_and(|next| next.text == "(");
                 if token.is("by") && previous.is("order") && depth == 0 {
                     order = RowOrder::Stated;
-                } else if token.is_any(&UNSTABLE)
-                    || token.text.get(..3).is_some_and(|it| it.eq_ignore_ascii_case("pg_"))
-                {
-                    is_stable = false;
                 } else if kind == Kind::Read && token.is_any(&["insert", "update", "delete", "merge"]) {
                     kind = if previous.is_any(&["for", "key"]) && token.is("update") { kind } else { Kind::Write };
                 } else if (token.is_any(&CLOCK_KEYWORDS) || (is_called && token.is_any(&CLOCK_FUNCTIONS)))
@@ -92,6 +93,11 @@ pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
     }
     let sql = if copied == 0 { Cow::Borrowed(sql) } else { Cow::Owned(rewritten + &sql[copied..]) };
     Ok(Statement { sql, kind, order, is_stable })
+}
+
+fn is_unstable(name: &str) -> bool {
+    UNSTABLE.iter().any(|unstable| unstable.eq_ignore_ascii_case(name))
+        || name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_"))
 }
 
 /// The kind by the first words. Whether a query writes is seen later.
@@ -187,6 +193,15 @@ mod tests {
     }
 
     #[test]
+    fn no_answer_depends_on_the_locks_of_other_transactions() {
+        for sql in ["table t for update nowait", "lock t nowait", "create view v as table t for share skip /**/ locked"]
+        {
+            assert!(inspect(sql).is_err(), "{sql}");
+        }
+        assert!(inspect("select locked, skip, \"nowait\" from t for update").is_ok());
+    }
+
+    #[test]
     fn only_the_clock_is_rewritten() {
         let sql = inspect("select NOW (), current_date, localtime(0), 'now()', now, t.localtime, 1 as localtime")
             .unwrap()
@@ -202,7 +217,9 @@ mod tests {
             ("select rank() over (order by a) from t", Kind::Read, RowOrder::Any, true),
             ("with d as (delete from t returning *) table d", Kind::Write, RowOrder::Any, true),
             ("insert into t values (1) on conflict do nothing", Kind::Write, RowOrder::Any, false),
-            ("table t for update skip locked", Kind::Read, RowOrder::Any, false),
+            ("delete from t returning \"current_setting\"('lock_timeout')", Kind::Write, RowOrder::Any, false),
+            ("table \"pg_class\"", Kind::Read, RowOrder::Any, false),
+            ("table information_schema.tables", Kind::Read, RowOrder::Any, false),
             ("rollback work to s", Kind::Savepoint, RowOrder::Any, false),
             ("create table t (a int references u on delete cascade)", Kind::Schema, RowOrder::Any, false),
         ] {
