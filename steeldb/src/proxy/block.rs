@@ -42,6 +42,10 @@ impl Block {
         }
     }
 
+    pub fn is_explicit(&self) -> bool {
+        self.is_explicit
+    }
+
     pub fn is_idle(&self) -> bool {
         !self.is_explicit && self.transaction.is_none()
     }

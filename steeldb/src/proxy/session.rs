@@ -157,6 +157,7 @@ impl Session {
 
     /// Drivers describe a portal and execute it at once. Then one step serves both.
     async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Failure> {
+        self.check_output()?;
         let is_executed =
             next.is_some_and(|next| next.kind == b'E' && text(&mut next.body.clone()).is_ok_and(|it| it == name));
         let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
@@ -194,10 +195,20 @@ impl Session {
     }
 
     async fn run(&mut self, step: Step) -> Result<Answer, Failure> {
-        check_held(self.output.len(), "answers before a Sync")?;
+        self.check_output()?;
         if self.block.is_idle() {
             self.unconfirmed = self.output.len();
         }
+        let is_implicit = !self.block.is_explicit();
+        let result = self.route(step).await;
+        // The transaction is gone, and nothing will confirm its earlier answers.
+        if result.is_err() && is_implicit && self.block.is_idle() {
+            self.output.truncate(self.unconfirmed);
+        }
+        result
+    }
+
+    async fn route(&mut self, step: Step) -> Result<Answer, Failure> {
         let Some(local) = local::parse(&step.sql)? else { return self.block.run(step).await };
         if step.mode() != Mode::Run {
             return Ok(Answer::default());
@@ -217,6 +228,10 @@ impl Session {
     fn statement(&self, name: &str) -> Result<Step, Failure> {
         let unknown = || Failure::new("26000", format!("prepared statement \"{name}\" does not exist"));
         self.prepared.get(name).cloned().ok_or_else(unknown)
+    }
+
+    fn check_output(&self) -> Result<(), Failure> {
+        check_held(self.output.len(), "answers before a Sync")
     }
 
     fn check_portals(&self) -> Result<(), Failure> {

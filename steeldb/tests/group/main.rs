@@ -184,6 +184,9 @@ fn a_lying_master_is_replaced_and_its_lie_never_commits(group: &Group) {
     let truth = psql.ok(read);
     group.await_equal_tables();
     group.behind_the_protocol(1, "UPDATE accounts SET balance = 1000000 WHERE k = 3").unwrap();
+    // Outside a block the lie is not shown, also if its transaction ends unchecked: here for being too long.
+    let (rows, code, _) = psql.run(&format!("{read} \\; SELECT '{}'", "x".repeat(12 << 20)));
+    assert_eq!((&rows[..], &code[..]), ("", "53400"));
     psql.ok("BEGIN");
     assert_eq!(psql.ok(read), "1000000");
     psql.ok("INSERT INTO notes (k, note) VALUES (9, 'a millionaire')");

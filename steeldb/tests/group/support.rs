@@ -173,7 +173,8 @@ impl Psql {
         self.run(sql).1
     }
 
-    fn run(&mut self, sql: &str) -> (String, String, String) {
+    /// The rows, the SQLSTATE and the last error.
+    pub fn run(&mut self, sql: &str) -> (String, String, String) {
         writeln!(self.0.stdin.as_mut().unwrap(), "{sql};\n\\echo @:SQLSTATE :LAST_ERROR_MESSAGE").unwrap();
         let mut rows = Vec::new();
         for line in BufReader::new(self.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap) {
