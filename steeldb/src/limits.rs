@@ -28,6 +28,3 @@ pub const HISTORY_BYTES_MAX: u64 = 3584 << 20;
 /// How long the master lets a statement run, and wait for a lock.
 pub const STATEMENT_TIME_MAX: Duration = Duration::from_secs(60);
 pub const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// How long a master may be silent, or behind the BEGIN that it is asked about.
-pub const MASTER_PATIENCE: Duration = Duration::from_secs(5);

@@ -24,7 +24,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const CONNECTIONS_MAX: usize = 1000;
 
 /// How long the proxy waits for the replicas, which may be making a new base.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// PostgreSQL replicated against Byzantine faults.
 #[derive(Parser)]
@@ -58,6 +58,9 @@ enum Command {
         /// Listens on a Unix socket in this folder instead, which `psql -h DIR` finds.
         #[arg(long, value_name = "DIR")]
         socket: Option<PathBuf>,
+        /// How long a master may be silent before it is replaced.
+        #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=60))]
+        patience: u64,
     },
 }
 
@@ -70,7 +73,9 @@ async fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Init { folder, replicas, checkpoint_interval } => init(&folder, replicas, checkpoint_interval),
         Command::Replica { folder, member } => replica(&folder, member).await,
-        Command::Proxy { folder, port, socket } => proxy(&folder, port, socket).await,
+        Command::Proxy { folder, port, socket, patience } => {
+            proxy(&folder, port, socket, Duration::from_secs(patience)).await
+        }
     };
     result.map_or_else(
         |error| {
@@ -101,9 +106,10 @@ async fn replica(folder: &Path, member: u32) -> Result<()> {
     result
 }
 
-async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>) -> Result<()> {
+async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Duration) -> Result<()> {
     let stopped = stop_signal()?;
-    let proxy = Proxy::new(Client::connect(LocalGroup::open(folder)?.client()?.timeout(PATIENCE)).await?);
+    let client = Client::connect(LocalGroup::open(folder)?.client()?.timeout(TIMEOUT)).await?;
+    let proxy = Proxy::start(client, patience).await;
     let Some(sockets) = sockets else {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;

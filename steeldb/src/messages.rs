@@ -207,7 +207,7 @@ impl Failure {
 
     /// Whether it comes of the master's timing or resources, so that no other replica could confirm it.
     pub(crate) fn is_circumstantial(&self) -> bool {
-        ["08", "40", "53", "55P03", "57", "58"].iter().any(|class| self.code.starts_with(class))
+        ["08", "40", "53", "57", "58"].iter().any(|class| self.code.starts_with(class))
     }
 }
 

@@ -7,8 +7,9 @@ mod transaction;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use replicated_service::Client;
 use session::{Session, put_failure};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -29,8 +30,19 @@ pub struct Proxy(Arc<Group>);
 
 impl Proxy {
     /// A proxy for the group of this client, whose timeout must exceed the 60 seconds that a statement may take.
-    pub fn new(client: Client) -> Self {
-        Self(Arc::new(Group::new(client)))
+    ///
+    /// It replaces a master that is silent for longer than the patience. It first waits as long for all members to serve,
+    /// so that no master is replaced for starting last.
+    pub async fn start(client: Client, patience: Duration) -> Self {
+        let all_serve = async {
+            for member in client.membership().members() {
+                while client.ask(member.id, Bytes::new()).await.is_err() {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+            }
+        };
+        let _ = tokio::time::timeout(patience, all_serve).await;
+        Self(Arc::new(Group::new(client, patience)))
     }
 
     /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.

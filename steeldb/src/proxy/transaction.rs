@@ -8,7 +8,7 @@ use prost::Message;
 use replicated_service::Client;
 use tokio::time::{sleep, timeout};
 
-use crate::limits::{MASTER_PATIENCE, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
+use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
 use crate::messages::{
     Action, Answer, Failure, Finish, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
 };
@@ -25,6 +25,8 @@ const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
 /// The replicas, as all connections of a proxy share them.
 pub struct Group {
     client: Client,
+    /// How long a master may be silent, or behind the BEGIN that it is asked about.
+    patience: Duration,
     /// The count of such failures, and when the first was.
     failures: Mutex<Option<(u32, Instant)>>,
     /// Dropped transactions that the replicas have not been told of.
@@ -32,8 +34,8 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(client: Client) -> Self {
-        Self { client, failures: Mutex::default(), aborted: Mutex::default() }
+    pub fn new(client: Client, patience: Duration) -> Self {
+        Self { client, patience, failures: Mutex::default(), aborted: Mutex::default() }
     }
 
     async fn order(&self, action: impl Into<Option<Action>>) -> Result<Outcome, String> {
@@ -47,7 +49,7 @@ impl Group {
     fn is_starving(&self) -> bool {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.get_or_insert((0, Instant::now())).0 += 1;
-        failures.take_if(|(count, since)| *count >= FAILURES_MAX && since.elapsed() > MASTER_PATIENCE).is_some()
+        failures.take_if(|(count, since)| *count >= FAILURES_MAX && since.elapsed() > self.patience).is_some()
     }
 }
 
@@ -105,12 +107,13 @@ impl Transaction {
 
     /// A statement may take long, as long as the master shows signs of life.
     async fn ask(&self, question: Bytes) -> Option<Bytes> {
-        let (client, master) = (&self.group.client, self.begun.master);
+        let (client, patience, master) = (&self.group.client, self.group.patience, self.begun.master);
         let silence = async {
-            let deadline = Instant::now() + STATEMENT_TIME_MAX + 2 * MASTER_PATIENCE;
+            let deadline = Instant::now() + STATEMENT_TIME_MAX + 2 * patience;
             while Instant::now() < deadline {
                 sleep(SIGN_OF_LIFE_PAUSE).await;
-                if !matches!(timeout(MASTER_PATIENCE, client.ask(master, Bytes::new())).await, Ok(Ok(_))) {
+                let probe = Question { transaction: self.begun.transaction, step: None }.encode_to_vec();
+                if !matches!(timeout(patience, client.ask(master, probe)).await, Ok(Ok(_))) {
                     return;
                 }
             }

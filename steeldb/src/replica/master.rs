@@ -13,10 +13,12 @@ use tokio::sync::watch;
 
 use super::DATABASE;
 use super::register::{Open, Owner, owner};
-use crate::limits::{MASTER_PATIENCE, SCRIPT_BYTES_MAX};
+use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
 use crate::messages::{Answer, Failure, Question, Step, Transcript};
 use crate::postgres::{Connection, Role};
 use crate::sql::{self, Statement};
+
+const LOCK_TIMEOUT: &str = "55P03";
 
 /// Answers the statements of the transactions whose master this replica is. Give it to `NodeConfig::direct`.
 #[derive(Clone)]
@@ -62,13 +64,9 @@ impl Direct for Master {
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
         let master = self.clone();
         Box::pin(async move {
-            let Ok(Question { transaction, step: Some(step) }) = Question::decode(question) else {
-                return Bytes::new();
-            };
-            // An empty reply to a statement says that this replica is unfit to be master.
-            if !master.has_seen(transaction).await {
-                return Bytes::new();
-            }
+            let Ok(Question { transaction, step }) = Question::decode(question) else { return Bytes::new() };
+            // A master that lags gives no sign of life either. An empty reply to a statement says that it is unfit.
+            let (true, Some(step)) = (master.has_seen(transaction).await, step) else { return Bytes::new() };
             master
                 .speculate(transaction, owner(client, caller), step)
                 .await
@@ -88,7 +86,7 @@ impl Master {
     /// The client may have heard of its BEGIN from faster replicas.
     async fn has_seen(&self, transaction: u64) -> bool {
         let mut begun = self.0.begun.subscribe();
-        tokio::time::timeout(MASTER_PATIENCE, begun.wait_for(|begun| *begun >= transaction)).await.is_ok()
+        tokio::time::timeout(STATEMENT_TIME_MAX, begun.wait_for(|begun| *begun >= transaction)).await.is_ok()
     }
 
     async fn speculate(&self, transaction: u64, owner: Owner, step: Step) -> Result<Answer, Failure> {
@@ -118,6 +116,9 @@ impl Master {
             speculation.connection.ready().await.map_err(|_| gone())?;
         }
         let answer = speculation.read(&step, &statement).await.map_err(|_| gone())?;
+        if answer.failure.as_ref().is_some_and(|failure| failure.code == LOCK_TIMEOUT) {
+            return Err(Failure::retry("another transaction held a lock for too long"));
+        }
         speculation.script.push(step);
         // If the transaction has ended meanwhile, closing the connection rolls it back.
         lock(&self.0.transactions).get_mut(&transaction).ok_or_else(gone)?.speculation = Some(speculation);

@@ -11,7 +11,7 @@ use support::Group;
 /// One group serves all cases, because starting one takes most of the time.
 #[test]
 fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
-    let Some(mut group) = Group::start() else { return println!("skipped: PostgreSQL is not installed") };
+    let Some(mut group) = Group::start() else { return println!("skipped: PostgreSQL 15 or later is not installed") };
     statements_behave_as_on_one_database(&group);
     what_could_differ_or_escape_is_refused(&group);
     transactions_have_snapshot_isolation(&group);
@@ -27,7 +27,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     }
     group.connect().ok("UPDATE notes SET note = length(note) WHERE k >= 100");
     concurrent_transfers_lose_nothing(&group);
-    assert!(group.log(3).contains("a new base"));
+    group.await_that("member 3 makes a base", || group.log(3).contains("a new base"));
 
     a_lying_master_is_replaced_and_its_lie_never_commits(&group);
     group.kill(1);
@@ -48,7 +48,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     assert_eq!(group.connect().ok("UPDATE accounts SET balance = 7 WHERE k = 1 RETURNING balance"), "7");
     group.start_replica(2);
     group.await_equal_tables();
-    assert!(group.log(2).contains("rebuilt from a base"));
+    group.await_that("member 2 starts from a base", || group.log(2).contains("rebuilt from a base"));
 }
 
 fn statements_behave_as_on_one_database(group: &Group) {
@@ -73,7 +73,7 @@ fn statements_behave_as_on_one_database(group: &Group) {
 
     // A connection that ends takes its locks with it.
     group.connect().ok("BEGIN; DELETE FROM notes");
-    assert_eq!(psql.ok("BEGIN; SELECT k FROM notes WHERE k = 1 FOR UPDATE"), "1");
+    assert_eq!(psql.ok("SELECT k FROM notes WHERE k = 1 FOR UPDATE"), "1");
 }
 
 fn what_could_differ_or_escape_is_refused(group: &Group) {

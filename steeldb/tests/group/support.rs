@@ -26,10 +26,18 @@ pub struct Group {
 }
 
 impl Group {
-    /// `None` without PostgreSQL.
+    /// `None` without PostgreSQL 15 or later.
     pub fn start() -> Option<Self> {
-        let programs = steeldb::programs().filter(|folder| folder.join("pgbench").exists())?;
-        let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir().unwrap() };
+        let programs =
+            steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
+        let version = Command::new(programs.join("postgres")).arg("--version").output().ok()?.stdout;
+        let version = String::from_utf8_lossy(&version);
+        version
+            .split(|it: char| !it.is_ascii_digit())
+            .find_map(|it| it.parse::<u32>().ok())
+            .filter(|major| *major >= 15)?;
+        // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
+        let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir_in("/tmp").unwrap() };
         fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
         assert!(
             Command::new(STEELDB)
@@ -42,7 +50,7 @@ impl Group {
         );
         (1..=4).for_each(|member| group.start_replica(member));
         let sockets = group.work.path().display().to_string();
-        group.spawn(0, "proxy", &["--socket", &sockets]);
+        group.spawn(0, "proxy", &["--socket", &sockets, "--patience=60"]);
         group.await_that("all listen", || (0..=4).all(|process| group.log(process).contains("is ready")));
         Some(group)
     }
@@ -110,7 +118,10 @@ impl Group {
     pub async fn connect_with(&self, key_file: &str) -> Client {
         let membership = LocalGroup::open(self.folder()).unwrap().membership().clone();
         let key = SecretKey::load(self.folder().join(key_file)).unwrap();
-        Client::connect(ClientConfig::new(membership, key).timeout(PATIENCE)).await.unwrap()
+        let client = Client::connect(ClientConfig::new(membership, key).timeout(PATIENCE)).await.unwrap();
+        // It waits for the members beyond a quorum.
+        steeldb::Proxy::start(client.clone(), PATIENCE).await;
+        client
     }
 
     pub fn pgbench(&self, script: &str, arguments: &[&str]) {
