@@ -179,8 +179,10 @@ impl World {
         let (link, membership) = (self.users[at].link, self.users[at].client.membership().clone());
         let (caller, introduction) = (link.peer.caller.0, Introduction::sign(link.peer, &signer(link.peer.client.0)));
         let body = Call { introduction, number: 0, repeated_since: None, operations: Vec::new() }.encode();
+        // Far apart, because the client goes on just above one of them, and must not meet a late one there.
         for more in 0..SESSIONS_MAX as u64 {
-            let (client, session) = (mod_smart::Client::Frontend(FrontendId(caller)), TODAY_US + self.now.0 + more);
+            let (client, session) =
+                (mod_smart::Client::Frontend(FrontendId(caller)), TODAY_US + self.now.0 + 1000 * more);
             let id = RequestId { client, session: SessionId(session), sequence: Sequence(1) };
             let request = Request { id, body: body.clone() }.seal(membership.view().group(), &signer(caller));
             let message = ToMember::Request { membership: link.membership, request: request.bytes().clone() };
