@@ -133,11 +133,11 @@ impl Membership {
         self.terms().administrators.contains(&key)
     }
 
-    /// Whether this key may use the service. Administrators and members always may.
+    /// Whether this key may use the service. Administrators always may. Members do not: one may be malicious.
     #[must_use]
     pub fn admits(&self, key: PublicKey) -> bool {
         let terms = self.terms();
-        terms.any_client || terms.clients.contains(&key) || self.is_administrator(key) || self.replica_of(key).is_some()
+        terms.any_client || terms.clients.contains(&key) || self.is_administrator(key)
     }
 
     /// Whether this may be the membership after `earlier`.

@@ -186,9 +186,6 @@ impl Failure {
     /// An answer is over the limit. Unlike after an error of its own, PostgreSQL goes on with the next statement.
     pub(crate) const OVERSIZED: &str = "54S01";
 
-    /// The key of a replica was used as that of a client.
-    pub(crate) const MEMBER_KEY: &str = "28000";
-
     pub(crate) fn new(code: &str, message: impl Into<String>) -> Self {
         Self { code: code.to_owned(), message: message.into(), detail: String::new() }
     }

@@ -199,6 +199,7 @@ fn nobody_speaks_for_another_client_or_another_clock() {
     assert_eq!(check(&good), Ok(()));
     assert_eq!(check(&Request { body: of_another_caller.body, ..good.clone() }), Err(Invalid::Signature));
     assert_eq!(check(&call_of(&Key(7), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted));
+    assert_eq!(check(&call_of(&Key(3), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted), "a member");
     assert_eq!(check(&reading(0, 1)), Ok(()));
     let forged = Reading::sign(membership().view().group(), ReplicaId(0), 1, [0; 32], &Key(3));
     assert_eq!(check(&Request { body: forged.encode(), ..reading(0, 1) }), Err(Invalid::Signature));

@@ -75,11 +75,7 @@ impl Transaction {
     pub async fn begin(group: Arc<Group>) -> Result<Self, Failure> {
         let begun = group.order(Action::Begin(())).await.map_err(|why| Failure::new("08006", why))?;
         if begun.verdict() != Verdict::Done {
-            let why = match &begun.code[..] {
-                Failure::MEMBER_KEY => "the proxy has the key of a replica; give it that of a client",
-                _ => "too many transactions are open; try again when some have ended",
-            };
-            return Err(Failure::new(&begun.code, why));
+            return Err(Failure::new(&begun.code, "too many transactions are open; try again when some have ended"));
         }
         let transcript = Transcript::default();
         Ok(Self { group, begun, script: Vec::new(), bytes: 0, transcript, is_open: true, has_written: false })

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use replicated_service::{Client, ClientConfig, LocalGroup, SecretKey};
+use replicated_service::{Client, LocalGroup};
 use tempfile::TempDir;
 
 const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
@@ -114,11 +114,10 @@ impl Group {
         Psql(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
     }
 
-    /// A client beside the proxy, with one of the group's keys.
-    pub async fn connect_with(&self, key_file: &str) -> Client {
-        let membership = LocalGroup::open(self.folder()).unwrap().membership().clone();
-        let key = SecretKey::load(self.folder().join(key_file)).unwrap();
-        let client = Client::connect(ClientConfig::new(membership, key).timeout(PATIENCE)).await.unwrap();
+    /// A client beside the proxy.
+    pub async fn connect_directly(&self) -> Client {
+        let config = LocalGroup::open(self.folder()).unwrap().client().unwrap();
+        let client = Client::connect(config.timeout(PATIENCE)).await.unwrap();
         // It waits for the members beyond a quorum.
         steeldb::Proxy::start(client.clone(), PATIENCE).await;
         client
