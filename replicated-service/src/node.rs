@@ -53,6 +53,8 @@ pub struct NodeConfig {
 /// change the replicated state.
 pub trait Direct: Send + Sync + 'static {
     /// Answers a client that the membership admits. Many answers may be under way, so this must not block.
+    ///
+    /// TLS has proved `client`. Any client may claim any `caller`, so trust it only together with that key.
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
 }
 
