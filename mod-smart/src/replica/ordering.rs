@@ -20,7 +20,7 @@ impl Replica {
     /// SYNC binds, or pending requests, or an empty batch if a later instance is bound.
     pub(super) fn propose(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.pipeline.waits_until = None;
-        if self.leader() != self.me || !self.is_voting() || self.has_resigned() {
+        if self.leader() != self.me || !self.is_voting() || self.has_resigned() || self.awaits_founders() {
             return;
         }
         let (epoch, open) = (self.epoch(), self.delivered.0 + 1..=self.delivered.0 + self.limits.instances_open_max);

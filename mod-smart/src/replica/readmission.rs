@@ -50,6 +50,10 @@ pub(crate) struct Readmission {
     /// Whether this replica was voting before its last restart, so that the group had begun, and its journal lacks the
     /// answered probes.
     spoke_before: bool,
+    /// Whether its journal holds every probe that it answered while the group was new.
+    remembers_probes: bool,
+    /// Whether it has ever been non-voting, so that others may still be.
+    was_silent: bool,
 }
 
 /// A regency change that this replica asked for on behalf of a non-voting one.
@@ -84,7 +88,7 @@ struct Answered {
 impl Readmission {
     /// Restores the state from the journal.
     pub(crate) fn recover(
-        silence: Option<Silence>,
+        (silence, was_silent): (Option<Silence>, bool),
         has_past: bool,
         me: ReplicaId,
         answered: &[(ReplicaId, u64)],
@@ -96,7 +100,7 @@ impl Readmission {
         for (replica, nonce) in answered {
             readmission.answer(*replica, *nonce);
         }
-        Self { silent, has_past, ..readmission }
+        Self { silent, has_past, remembers_probes: remembers, was_silent, ..readmission }
     }
 
     /// Records a sender whose message shows that it is voting.
@@ -199,16 +203,18 @@ impl Replica {
         // The sender has forgotten its STOP, so the STOP no longer counts.
         self.regencies.forget_stop(sender);
         let is_new = self.readmission.answer(sender, nonce);
-        // After the first delivery no reply depends on this record.
-        if is_new && !self.view.has_writes() && self.delivered.0 == 0 {
+        // Later no reply depends on this record. A delivery is not enough: a loss of power may take its record.
+        if is_new && !self.view.has_writes() && self.checkpoints.stable_instance().0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
         let is_reborn = self.readmission.is_reborn(sender);
+        // Whoever has voted has probed before, so the journal's probes make up for the senders that a restart forgets.
+        let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let reply = ProbeReply {
             nonce,
             // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
             is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
-            is_stranger: !self.readmission.has_past && !is_reborn && !self.readmission.seen_voting.contains(sender),
+            is_stranger: knows_its_past && !is_reborn && !self.readmission.seen_voting.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
@@ -216,6 +222,16 @@ impl Replica {
         self.offer_promised(now, sender, actions);
         send(sender, Message::ProbeReply(reply), actions);
         Ok(())
+    }
+
+    /// Whether a leader must hold back the first proposal of a new group. A replica that votes for it and restarts can
+    /// vouch for nobody any more, so enough members must be able to go on without those that are still non-voting.
+    pub(super) fn awaits_founders(&self) -> bool {
+        if self.delivered.0 > 0 || !self.readmission.was_silent || !self.view.has_writes() {
+            return false;
+        }
+        let voting = self.readmission.seen_voting.iter().chain([self.me]).collect();
+        !(self.view.is_quorum(voting) && self.view.is_all_correct(voting))
     }
 
     /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the

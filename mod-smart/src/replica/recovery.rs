@@ -51,6 +51,7 @@ pub struct Recovered {
     /// A checkpoint was due after this instance, and its mark was not read yet.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
+    was_silent: bool,
     answered: Vec<(ReplicaId, u64)>,
     /// Bodies of ended sessions that no decision has named so far.
     ended: BTreeMap<Digest, Sealed<Request>>,
@@ -119,6 +120,7 @@ impl Recovered {
             log: Log::default(),
             unmarked: None,
             silence: None,
+            was_silent: false,
             answered: Vec::new(),
             ended: BTreeMap::new(),
             has_past,
@@ -185,7 +187,7 @@ impl Recovered {
                 self.replica.pending.marked();
                 self.replica.checkpoints.mark(instance);
             }
-            Record::Silent(silence) => self.silence = Some(silence),
+            Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
             Record::Readmitted => self.silence = None,
             Record::Answered(replica, nonce) => self.answered.push((replica, nonce)),
         }
@@ -198,7 +200,8 @@ impl Recovered {
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();
-        replica.readmission = Readmission::recover(self.silence, self.has_past, replica.me, &self.answered);
+        replica.readmission =
+            Readmission::recover((self.silence, self.was_silent), self.has_past, replica.me, &self.answered);
         replica.checkpoints.begin_log(self.log.start(replica.delivered));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
         replica.recover_resignation();
@@ -252,7 +255,7 @@ impl Recovered {
     #[must_use]
     pub fn finish_silent(mut self, nonce: u64, actions: &mut Vec<Action>) -> Replica {
         let silence = Silence { nonce, until: None };
-        self.silence = Some(silence);
+        (self.silence, self.was_silent) = (Some(silence), true);
         actions.push(Action::Persist(Record::Silent(silence)));
         if !self.replica.view.has_writes() {
             let me = self.replica.me;

@@ -218,3 +218,27 @@ fn a_member_that_needed_a_regency_to_join_a_new_group_is_readmitted_at_once_afte
         assert_eq!(regency(&world, 0), Regency(2), "seed {seed}: one change for each");
     }
 }
+
+/// A member that has restarted no longer knows whom it has heard. Those that still wait for its reply must not be left
+/// waiting for decisions that need their votes.
+#[test]
+fn a_new_group_begins_whenever_its_members_restart() {
+    let views = [View::flat(GROUP, 4).unwrap(), View::crash_only(GROUP, 3).unwrap()];
+    for (view, seed) in views.iter().flat_map(|view| (1..=150).map(move |seed| (view, seed))) {
+        let (mut world, n) = (World::empty(view.clone(), limits(), seed), view.n() as u16);
+        (0..n).for_each(|node| world.start_silent(node));
+        // The first half hears everybody, and nobody of the second half hears the first.
+        let deaf = (n / 2..n).flat_map(|to| (0..n / 2).map(move |from| (ReplicaId(from), ReplicaId(to))));
+        let pause = world.random(3_000);
+        world.run(Duration::from_micros(pause));
+        world.cut = deaf.collect();
+        load(&mut world, 1..=4);
+        world.run(Duration::from_millis(50));
+        (0..n).for_each(|node| world.crash(node));
+        world.cut.clear();
+        (0..n).for_each(|node| world.restart(node));
+        load(&mut world, 1..=4);
+        let has_begun = |world: &World| (0..n).all(|node| world.replica(node).delivered().0 > 0);
+        assert!(world.run_until(30 * SECOND, has_begun), "{:?}, seed {seed}", view.fault_model());
+    }
+}
