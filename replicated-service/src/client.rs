@@ -10,7 +10,7 @@ use futures::future::join_all;
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::session_number::session_of_now;
 use service_protocol::client::Credentials;
-use service_protocol::command::Operation;
+use service_protocol::command::{Change, Operation};
 use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::membership::Membership;
 use service_protocol::outcome::Failure;
@@ -121,23 +121,24 @@ impl Client {
     /// Start the nodes of new members first. Keep those of removed members running until this has returned.
     ///
     /// # Errors
-    /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, or too few of
-    /// its members run. After an [`Error::Timeout`] the change may be under way: a large state takes long to fetch.
+    /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member that
+    /// joins does not run, or too few others do. After an [`Error::Timeout`] the change may be under way: a large state
+    /// takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
         let asked = next.members().iter().map(|member| status_at(member, &self.driver.key, next.number()));
-        let answers: Vec<_> = next.view().replicas().zip(next.members()).zip(join_all(asked).await).collect();
-        let running = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|((replica, _), _)| *replica).collect();
-        if !can_begin(&next, running) {
-            let absent = answers.iter().filter_map(|((_, member), answer)| {
+        let answers: Vec<_> = next.members().iter().zip(join_all(asked).await).collect();
+        let folders = answers.iter().filter_map(|(it, answer)| Some((it.key, answer.as_ref().ok()?.folder))).collect();
+        if !can_begin(&self.membership(), &next, &folders) {
+            let absent = answers.iter().filter_map(|(member, answer)| {
                 Some(format!("member {} at {}: {:#}", member.id, member.address, answer.as_ref().err()?))
             });
             let absent = absent.collect::<Vec<_>>().join("; ");
             return Err(Error::Unreachable(format!(
-                "too few of the new members run, so nothing was changed: {absent}"
+                "nothing was changed, because all members that join must run, and enough of the others: {absent}"
             )));
         }
         let number = next.number();
-        self.perform(Work::Invoke(Operation::Change(next))).await?;
+        self.perform(Work::Invoke(Operation::Change(Change { next, folders }))).await?;
         let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
         self.wait_until_served(number).await.map_err(late)
     }

@@ -10,6 +10,8 @@ mod application;
 mod execution;
 mod founding;
 mod group;
+mod inquiries;
+mod listening;
 mod peers;
 mod session;
 mod shared;
@@ -31,7 +33,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::shared::Shared;
-use self::supervisor::Supervisor;
+use self::supervisor::Running;
 use crate::error::Error;
 use crate::key::SecretKey;
 
@@ -109,9 +111,10 @@ impl Node {
     /// has lost its disk catches up in the background.
     ///
     /// # Errors
-    /// The address or the folder is in use, the folder belongs to another service, or the service refuses its state.
+    /// The address or the folder is in use, the folder belongs to another service, the service refuses its state, or
+    /// the only member lacks it.
     pub async fn start(config: NodeConfig, service: impl Service) -> Result<Self, Error> {
-        let (supervisor, address) = Supervisor::start(config, service).await?;
+        let (supervisor, address) = Running::start(config, service).await?;
         let (shared, stop, (end, ended)) = (supervisor.shared(), CancellationToken::new(), watch::channel(None));
         let running = stop.clone().drop_guard();
         tokio::spawn(async move { end.send_replace(Some(supervisor.run(&stop).await)) });

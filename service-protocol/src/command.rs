@@ -7,6 +7,7 @@ use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Client, GroupId, Keyring, ReplicaId, Request, Signature, Signer};
 
+use crate::folder::{FolderId, Folders, read_folders, write_folders};
 use crate::identity::{Caller, Introduction};
 use crate::limits::{CALL_OPERATIONS_MAX, MESSAGE_BYTES_MAX, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
@@ -41,7 +42,16 @@ pub enum Operation {
     /// For [`crate::service::Service::query`].
     Query(Bytes),
     /// Replaces the membership.
-    Change(Membership),
+    Change(Change),
+}
+
+/// An administrator's request for another membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// That membership.
+    pub next: Membership,
+    /// What its members have told the administrator just before.
+    pub folders: Folders,
 }
 
 /// A member's clock. It has a signature of its own, because members resubmit each other's bodies in their own names.
@@ -53,6 +63,8 @@ pub struct Reading {
     pub micros: u64,
     /// Fresh random bytes.
     pub nonce: [u8; 32],
+    /// The member's data folder, which a change of the membership must name even if the member is down by then.
+    pub folder: FolderId,
     signature: Signature,
 }
 
@@ -107,18 +119,24 @@ pub fn validate(
 impl Reading {
     /// Signs with `key`, the long-term key of that member.
     #[must_use]
-    pub fn sign(group: GroupId, member: ReplicaId, micros: u64, nonce: [u8; 32], key: &dyn Signer) -> Self {
-        Self { member, micros, nonce, signature: key.sign(&Self::preimage(group, micros, nonce)) }
+    pub fn sign(
+        group: GroupId,
+        (member, folder): (ReplicaId, FolderId),
+        micros: u64,
+        nonce: [u8; 32],
+        key: &dyn Signer,
+    ) -> Self {
+        Self { member, micros, nonce, folder, signature: key.sign(&Self::preimage(group, micros, nonce, folder)) }
     }
 
     fn is_signed(&self, membership: &Membership, keyring: &dyn Keyring) -> bool {
-        let preimage = Self::preimage(membership.view().group(), self.micros, self.nonce);
+        let preimage = Self::preimage(membership.view().group(), self.micros, self.nonce, self.folder);
         let member = membership.members().get(self.member.index());
         member.is_some_and(|member| member.key.has_signed(&preimage, &self.signature, keyring))
     }
 
-    fn preimage(group: GroupId, micros: u64, nonce: [u8; 32]) -> Vec<u8> {
-        [b"replicated service clock 1", &group.0[..], &micros.to_be_bytes(), &nonce].concat()
+    fn preimage(group: GroupId, micros: u64, nonce: [u8; 32], folder: FolderId) -> Vec<u8> {
+        [b"replicated service clock 1", &group.0[..], &micros.to_be_bytes(), &nonce, &folder.0].concat()
     }
 }
 
@@ -138,9 +156,10 @@ impl Operation {
                 writer.u8(if matches!(self, Self::Execute(_)) { 1 } else { 2 });
                 writer.bytes(bytes);
             }
-            Self::Change(membership) => {
+            Self::Change(Change { next, folders }) => {
                 writer.u8(3);
-                membership.write(writer);
+                next.write(writer);
+                write_folders(folders, writer);
             }
         }
     }
@@ -157,7 +176,7 @@ impl Operation {
         match reader.u8()? {
             1 => read_operation(reader).map(Self::Execute),
             2 => read_operation(reader).map(Self::Query),
-            3 => Membership::read(reader).map(Self::Change),
+            3 => Ok(Self::Change(Change { next: Membership::read(reader)?, folders: read_folders(reader)? })),
             tag => Err(CodecError::Tag(tag)),
         }
     }
@@ -189,11 +208,12 @@ impl Reading {
     /// The body of a request for it.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::with_capacity(128);
+        let mut writer = Writer::with_capacity(160);
         writer.u8(2);
         writer.u16(self.member.0);
         writer.u64(self.micros);
         writer.raw(&self.nonce);
+        writer.raw(&self.folder.0);
         writer.raw(&self.signature.0);
         writer.finish()
     }
@@ -220,6 +240,7 @@ impl Command {
                 member: ReplicaId(reader.u16()?),
                 micros: reader.u64()?,
                 nonce: reader.array()?,
+                folder: FolderId(reader.array()?),
                 signature: Signature(reader.array()?),
             }),
             tag => return Err(CodecError::Tag(tag)),

@@ -10,7 +10,8 @@ use mod_smart::{Client, InstanceId, Request};
 use self::clock::Clock;
 pub use self::image::Image;
 use self::replies::{Replies, Verdict};
-use crate::command::{Call, Command, Operation};
+use crate::command::{Call, Change, Command, Operation, Reading};
+use crate::folder::Folders;
 use crate::identity::{Caller, Peer};
 use crate::limits::{CALL_BYTES_FULL, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
@@ -35,12 +36,14 @@ struct Head {
     position: u64,
     clock: Clock,
     replies: Replies,
+    /// The last data folder that each member is known to have had.
+    folders: Folders,
 }
 
 impl<S: Service> Executor<S> {
     pub(crate) fn new(service: S, membership: Membership) -> Self {
-        let (clock, replies) = (Clock::default(), Replies::default());
-        Self { service, head: Head { membership, delivered: InstanceId(0), position: 0, clock, replies } }
+        let (clock, replies, folders) = (Clock::default(), Replies::default(), Folders::new());
+        Self { service, head: Head { membership, delivered: InstanceId(0), position: 0, clock, replies, folders } }
     }
 
     pub(crate) const fn membership(&self) -> &Membership {
@@ -92,7 +95,7 @@ impl<S: Service> Executor<S> {
                     replies.extend(self.call(Caller(caller.0), call))
                 }
                 (Ok(Command::Reading(reading)), _) => {
-                    self.head.clock.note(self.head.membership.view(), &reading);
+                    self.note(&reading);
                     on_reading(reading.member);
                 }
                 _ => {}
@@ -100,6 +103,13 @@ impl<S: Service> Executor<S> {
             if self.membership().number() != number {
                 return;
             }
+        }
+    }
+
+    fn note(&mut self, reading: &Reading) {
+        let Head { membership, clock, folders, .. } = &mut self.head;
+        if clock.note(membership.view(), reading) {
+            folders.extend(membership.members().get(reading.member.index()).map(|it| (it.key, reading.folder)));
         }
     }
 
@@ -123,7 +133,7 @@ impl<S: Service> Executor<S> {
             let result = match operation {
                 Operation::Execute(operation) => self.execute(peer, &operation),
                 Operation::Query(operation) => self.query(operation),
-                Operation::Change(next) => self.change(peer, next),
+                Operation::Change(change) => self.change(peer, change),
             };
             bytes += result_bytes(&result);
             results.push(result);
@@ -142,13 +152,15 @@ impl<S: Service> Executor<S> {
         bounded(self.service.execute(Bytes::copy_from_slice(operation), &at))
     }
 
-    fn change(&mut self, peer: Peer, next: Membership) -> Result<Bytes, Failure> {
+    fn change(&mut self, peer: Peer, Change { next, folders }: Change) -> Result<Bytes, Failure> {
         if !self.membership().is_administrator(peer.client) {
             return Err(Failure::NotAdministrator);
         }
         if !next.follows(self.membership()) {
             return Err(Failure::NotNext);
         }
+        self.head.folders.extend(folders);
+        self.head.folders.retain(|key, _| next.replica_of(*key).is_some());
         self.head.membership = next;
         self.head.delivered = InstanceId(0);
         self.head.clock.forget_members();

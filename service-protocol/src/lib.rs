@@ -3,12 +3,14 @@
 //! Applications depend on `replicated-service`, which adds sockets, disks and threads. The simulator runs this crate
 //! without them. `docs/internals/library.md` gives the protocol and its reasons.
 //!
-//! Read in this order: [`service`], [`membership`], [`command`], [`executor`], [`server`], [`client`], [`succession`].
+//! Read in this order: [`service`], [`membership`], [`command`], [`executor`], [`server`], [`client`], [`succession`],
+//! [`supervisor`], [`folder`].
 #![forbid(unsafe_code)]
 
 pub mod client;
 pub mod command;
 pub mod executor;
+pub mod folder;
 pub mod identity;
 pub mod limits;
 pub mod membership;
@@ -18,6 +20,7 @@ pub mod paged_map;
 pub mod server;
 pub mod service;
 pub mod succession;
+pub mod supervisor;
 mod tally;
 #[cfg(test)]
 mod tests;

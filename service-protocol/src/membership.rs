@@ -121,10 +121,15 @@ impl Membership {
         &self.0.1
     }
 
+    /// The members, with their places in the view.
+    pub fn places(&self) -> impl Iterator<Item = (ReplicaId, &Member)> {
+        self.view().replicas().zip(self.members())
+    }
+
     /// The place in the view of the member with this key.
     #[must_use]
     pub fn replica_of(&self, key: PublicKey) -> Option<ReplicaId> {
-        self.view().replicas().zip(self.members()).find(|(_, member)| member.key == key).map(|(replica, _)| replica)
+        self.places().find(|(_, member)| member.key == key).map(|(replica, _)| replica)
     }
 
     /// Whether this key may change the membership.

@@ -6,6 +6,7 @@ use mod_smart::limits::STATE_CHUNKS_MAX;
 use mod_smart::{Digest, Manifest, SessionId};
 
 use crate::command::read_operation;
+use crate::folder::FolderId;
 use crate::identity::Caller;
 use crate::membership::Membership;
 
@@ -56,6 +57,8 @@ pub struct Status {
     pub is_serving: bool,
     /// How many calls it has executed.
     pub calls: u64,
+    /// The id of its data folder.
+    pub folder: FolderId,
     /// The membership that has replaced it.
     pub next: Option<Membership>,
 }
@@ -127,11 +130,12 @@ impl ToClient {
         let mut writer = Writer::with_capacity(64);
         let bytes = |bytes: &Bytes, writer: &mut Writer| writer.bytes(bytes);
         match self {
-            Self::Status(Status { membership, is_serving, calls, next }) => {
+            Self::Status(Status { membership, is_serving, calls, folder, next }) => {
                 writer.u8(1);
                 writer.u64(*membership);
                 writer.bool(*is_serving);
                 writer.u64(*calls);
+                writer.raw(&folder.0);
                 write_option(&mut writer, next.as_ref(), Membership::write);
             }
             Self::Reply { number, outcome } => {
@@ -179,6 +183,7 @@ impl ToClient {
                 membership: reader.u64()?,
                 is_serving: reader.bool()?,
                 calls: reader.u64()?,
+                folder: FolderId(reader.array()?),
                 next: read_option(reader, Membership::read)?,
             }),
             2 => Self::Reply { number: reader.u64()?, outcome: reader.bytes()? },

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Manifest, ReplicaId, Voters};
 
+use crate::folder::{FolderId, Folders};
 use crate::identity::PublicKey;
 use crate::limits::MEMBERSHIPS_KEPT_MAX;
-use crate::membership::Membership;
+use crate::membership::{Member, Membership};
 use crate::message::Status;
 use crate::tally::Tally;
 
@@ -23,11 +24,32 @@ pub struct Lineage {
     newest: Membership,
 }
 
+/// A node was given a membership that contradicts those which it has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it holds the data of another service, or membership {0} was edited")]
+pub struct Contradiction(u64);
+
 impl Lineage {
     /// One that begins with this membership.
     #[must_use]
     pub const fn new(newest: Membership) -> Self {
         Self { earlier: VecDeque::new(), newest }
+    }
+
+    /// The lineage of a node that has `stored` one and is started with `given`. A newer membership becomes the newest,
+    /// but may be an operator's mistake. So the host stores a lineage only when the supervisor says so.
+    ///
+    /// # Errors
+    /// The two contradict each other.
+    pub fn resume(stored: Option<Self>, given: &Membership) -> Result<Self, Contradiction> {
+        let mut lineage = stored.unwrap_or_else(|| Self::new(given.clone()));
+        if lineage.get(given.number()).is_some_and(|stored| stored != given) || lineage.newest.name() != given.name() {
+            return Err(Contradiction(given.number()));
+        }
+        if given.number() > lineage.newest.number() && !lineage.extend(given) {
+            lineage = Self::new(given.clone());
+        }
+        Ok(lineage)
     }
 
     /// The newest membership that is known.
@@ -48,6 +70,12 @@ impl Lineage {
         self.earlier.back()
     }
 
+    /// The newest membership, and then the one before.
+    #[must_use]
+    pub fn last_two(&self) -> impl DoubleEndedIterator<Item = &Membership> {
+        [&self.newest].into_iter().chain(self.previous())
+    }
+
     /// Appends a membership if it follows the newest. Returns whether it does.
     pub fn extend(&mut self, next: &Membership) -> bool {
         let follows = next.follows(&self.newest);
@@ -60,16 +88,16 @@ impl Lineage {
 
     /// What a node says to a client that goes by `membership`. `serving` is the one under which it serves, if any.
     #[must_use]
-    pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64) -> Status {
+    pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64, folder: FolderId) -> Status {
         let next = membership.checked_add(1).and_then(|next| self.get(next)).cloned();
-        Status { membership, is_serving: serving == Some(membership) && next.is_none(), calls, next }
+        Status { membership, is_serving: serving == Some(membership) && next.is_none(), calls, folder, next }
     }
 
     /// The manifest of the newest membership's founding state, if enough members of it or of the one before name it.
     #[must_use]
     pub fn believed_manifest<'a>(&self, claims: &'a [(PublicKey, Manifest)]) -> Option<&'a Manifest> {
         claims.iter().map(|(_, manifest)| manifest).find(|manifest| {
-            self.previous().into_iter().chain([&self.newest]).any(|membership| {
+            self.last_two().any(|membership| {
                 let equal = claims.iter().filter(|(_, claimed)| claimed == *manifest);
                 membership.view().is_believable(equal.filter_map(|(key, _)| membership.replica_of(*key)).collect())
             })
@@ -118,23 +146,23 @@ impl Successor {
         self.of.view().is_believable(self.claims.add(member, next)).then(|| next.clone())
     }
 
-    /// Whether so many members know their successor that `f + 1` correct ones do. Until then, and until the successor
-    /// [has begun](has_begun), the old group keeps running, so that those that lag can still decide the change.
-    #[must_use]
-    pub fn is_widely_known(&self) -> bool {
-        self.of.view().is_all_correct(self.claims.heard())
+    /// The members that have named a successor.
+    pub(crate) fn told(&self) -> Voters {
+        self.claims.heard()
+    }
+
+    /// Whether so many members know their successor that `f + 1` correct ones do. Until then the old group keeps
+    /// running, so that those that lag can still decide the change.
+    pub(crate) fn is_widely_known(&self) -> bool {
+        self.of.view().is_all_correct(self.told())
     }
 }
 
-/// Whether a membership could begin with these of its members. A change to one that cannot stops the service.
+/// Whether an administrator may ask for `next`, if the members with these folders run. A change to a group that cannot
+/// begin stops the service. Those that join must all run, because only their answers make their folders known.
 #[must_use]
-pub fn can_begin(membership: &Membership, running: Voters) -> bool {
-    membership.view().is_founding_quorum(running)
-}
-
-/// Whether a membership has begun, if these of its members say that they serve. Only then do enough members have its
-/// founding state: an old member may know of the change by hearsay, and need the old group to reach that state.
-#[must_use]
-pub fn has_begun(membership: &Membership, serving: Voters) -> bool {
-    membership.view().is_believable(serving)
+pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> bool {
+    let is_known = |member: &Member| running.contains_key(&member.key) || present.replica_of(member.key).is_some();
+    let running = running.keys().filter_map(|key| next.replica_of(*key)).collect();
+    next.members().iter().all(is_known) && next.view().is_founding_quorum(running)
 }

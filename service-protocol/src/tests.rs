@@ -4,11 +4,14 @@
 mod client;
 mod formats;
 mod server;
+mod supervisor;
 
 use bytes::Bytes;
 use mod_smart::{Client, Keyring, ReplicaId, Signature, Signer};
 use sha2::{Digest as _, Sha512};
 
+use crate::command::{Change, Operation};
+use crate::folder::{FolderId, Folders};
 use crate::identity::{Caller, Introduction, Peer, PublicKey};
 use crate::membership::Membership;
 
@@ -18,6 +21,10 @@ struct Key(u8);
 impl Key {
     const fn public(&self) -> PublicKey {
         PublicKey([self.0; 32])
+    }
+
+    const fn folder(&self) -> FolderId {
+        FolderId([self.0; 32])
     }
 
     fn introduce(&self, caller: Caller) -> Introduction {
@@ -50,6 +57,10 @@ const USER: Key = Key(101);
 fn membership() -> Membership {
     let first = Membership::builder("test").administrator(ADMINISTRATOR.public()).client(USER.public());
     (0..4).fold(first, |it, id| it.member(id.into(), format!("node{id}:1"), Key(id).public())).build().unwrap()
+}
+
+fn change_to(next: Membership) -> Operation {
+    Operation::Change(Change { next, folders: Folders::from([(Key(1).public(), Key(1).folder())]) })
 }
 
 fn text(text: &'static str) -> Bytes {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mod_smart::{GroupId, InstanceId, Restored};
+use mod_smart::{GroupId, InstanceId, Record, Restored};
 
 use crate::checkpoint::{CheckpointStore, Found, Origin};
 use crate::disk::Disk;
@@ -100,6 +100,20 @@ pub fn begin_anew(
     Ok(Journal::open(Arc::clone(disk), group, options, instance_of(newest))?.0)
 }
 
+/// Writes the first journal of a replica that has never run in this group, so that it votes from its first start. The
+/// caller must know that: after a lost disk, such a replica could contradict itself. Any other journal is left as it is.
+///
+/// # Errors
+/// The disk fails, or the journal is another group's or version's.
+pub fn begin_as_new(disk: &Arc<dyn Disk>, group: GroupId, options: JournalOptions) -> Result<(), JournalError> {
+    if let Err(Unusable::Empty) = open(disk, group, options, None)? {
+        let (mut journal, _) = Journal::open(Arc::clone(disk), group, options, InstanceId(0))?;
+        journal.append(&Record::Readmitted)?;
+        journal.commit()?;
+    }
+    Ok(())
+}
+
 /// Whether a checkpoint that the replay passed may be saved now. Its mark may have been lost, and is then being written
 /// again; [`open`] would take a checkpoint without its mark for a sign of damage.
 #[must_use]
@@ -111,7 +125,7 @@ pub fn may_save(journal: &Journal, instance: InstanceId) -> bool {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use bytes::Bytes;
-    use mod_smart::{Record, Regency};
+    use mod_smart::Regency;
 
     use super::*;
     use crate::checkpoint::Checkpoint;

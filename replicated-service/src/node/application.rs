@@ -13,6 +13,7 @@ use replica_host::keys::VoteKeys;
 use replica_host::{Application, Clients, HostFault, Rejection, Validator};
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;
+use service_protocol::folder::FolderId;
 use service_protocol::identity::Caller;
 use service_protocol::membership::Membership;
 use service_protocol::message::ToClient;
@@ -38,6 +39,7 @@ pub(super) struct Hosted {
     pub(super) membership: Membership,
     pub(super) me: ReplicaId,
     pub(super) key: SecretKey,
+    pub(super) folder: FolderId,
     pub(super) execution: Arc<Execution>,
     /// The highest instance in which the replica has sent an ACCEPT since it started.
     pub(super) accepted: Arc<AtomicU64>,
@@ -114,7 +116,8 @@ impl Application for Hosted {
         self.reading_due = Instant::now() + UNORDERED_READING_PAUSE;
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let (group, micros) = (self.membership.view().group(), since.as_micros() as u64);
-        random().map(|nonce| Reading::sign(group, self.me, micros, nonce, &*self.key.0).encode()).into_iter().collect()
+        let reading = |nonce| Reading::sign(group, (self.me, self.folder), micros, nonce, &*self.key.0).encode();
+        random().map(reading).into_iter().collect()
     }
 }
 

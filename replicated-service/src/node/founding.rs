@@ -26,11 +26,13 @@ use crate::link::Link;
 ///
 /// # Errors
 /// This release cannot read it.
-pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey, execution: &Execution) -> Result<Image, Error> {
-    let number = lineage.newest().number();
-    let members = lineage.previous().into_iter().chain([lineage.newest()]).flat_map(|it| it.members());
-    let helpers: BTreeMap<_, _> = members.filter(|it| it.key != key.public()).map(|it| (it.key, it)).collect();
-    let manifest = believed_manifest(lineage, helpers.values().copied(), key).await;
+pub(super) async fn fetch(
+    lineage: Lineage,
+    helpers: Vec<Member>,
+    key: &SecretKey,
+    execution: &Execution,
+) -> Result<Image, Error> {
+    let (number, manifest) = (lineage.newest().number(), believed_manifest(&lineage, &helpers, key).await);
     let download = Download::new(&manifest, execution).await?;
     let (chunks_here, chunks_to_fetch) = (download.chunks.len(), download.missing.len());
     tracing::info!(
@@ -48,16 +50,12 @@ pub(super) async fn fetch(lineage: &Lineage, key: &SecretKey, execution: &Execut
         }
     };
     // A helper's task ends only when nothing is missing.
-    helpers.values().copied().map(&from).collect::<FuturesUnordered<_>>().next().await;
+    helpers.iter().map(&from).collect::<FuturesUnordered<_>>().next().await;
     let chunks = download.into_inner().unwrap_or_else(PoisonError::into_inner).chunks;
     image_of(chunks.into_values().collect())
 }
 
-async fn believed_manifest<'a>(
-    lineage: &Lineage,
-    helpers: impl Iterator<Item = &'a Member>,
-    key: &SecretKey,
-) -> Manifest {
+async fn believed_manifest<'a>(lineage: &Lineage, helpers: &'a [Member], key: &SecretKey) -> Manifest {
     let question = &ToMember::FetchManifest { membership: lineage.newest().number() };
     let claim = |helper: &'a Member| async move {
         loop {
@@ -69,14 +67,16 @@ async fn believed_manifest<'a>(
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
-    let (mut claiming, mut claims) = (helpers.map(claim).collect::<FuturesUnordered<_>>(), Vec::new());
+    let (mut claiming, mut claims) = (helpers.iter().map(claim).collect::<FuturesUnordered<_>>(), Vec::new());
     while let Some(claim) = claiming.next().await {
         claims.push(claim);
         if let Some(manifest) = lineage.believed_manifest(&claims) {
             return manifest.clone();
         }
     }
-    tracing::error!("too few members name the same founding state: the service is not deterministic, or they lie");
+    if !helpers.is_empty() {
+        tracing::error!("too few members name the same founding state: the service is not deterministic, or they lie");
+    }
     std::future::pending().await
 }
 

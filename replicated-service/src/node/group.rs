@@ -17,6 +17,7 @@ use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{self, CHECKPOINTS, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
+use service_protocol::folder::FolderId;
 use service_protocol::membership::Membership;
 use service_protocol::server::last_accepted;
 use tokio::sync::{mpsc, watch};
@@ -25,13 +26,14 @@ use tokio::time::Instant;
 use super::application::{Answers, Fault, Hosted, Rules};
 use super::execution::{Execution, Job};
 use super::peers::Peers;
-use super::store::Beginning;
+use super::store::{Beginning, JOURNAL};
 use crate::error::Error;
 use crate::key::{SecretKey, contact, pin};
 
 /// What the replicas of a node share.
 pub(super) struct Host {
     pub(super) key: SecretKey,
+    pub(super) folder: FolderId,
     pub(super) execution: Arc<Execution>,
     pub(super) peers: Arc<Peers>,
     pub(super) client_pool: WorkPool,
@@ -60,7 +62,7 @@ impl Group {
 /// A running replica.
 pub(super) struct Replica {
     pub(super) group: Arc<Group>,
-    pub(super) dir: PathBuf,
+    dir: PathBuf,
     faults: mpsc::Receiver<Fault>,
     links: Links,
 }
@@ -120,6 +122,7 @@ impl Replica {
             membership: membership.clone(),
             me,
             key: host.key.clone(),
+            folder: host.folder,
             execution: Arc::clone(&host.execution),
             accepted: Arc::default(),
             snapshot: None,
@@ -161,7 +164,5 @@ pub(super) async fn wait_until_released(dir: &Path) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
-
-const JOURNAL: &str = "journal";
 
 const RELEASE_PATIENCE: Duration = Duration::from_secs(30);

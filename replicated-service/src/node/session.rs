@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use super::execution::Job;
 use super::shared::Shared;
-use super::store::Founding;
+use super::store::StoredFounding;
 use crate::key::key_in;
 use crate::link::{SILENCE_MAX, frame};
 
@@ -175,7 +175,7 @@ impl Session<'_> {
         self.shared.lineage.borrow().newest().admits(self.peer.client)
     }
 
-    fn founding(&self, membership: u64) -> Option<Arc<Founding>> {
+    fn founding(&self, membership: u64) -> Option<Arc<StoredFounding>> {
         self.shared.lineage.borrow().get(membership)?.replica_of(self.peer.client)?;
         self.shared.founding.borrow().clone().filter(|founding| founding.membership == membership)
     }

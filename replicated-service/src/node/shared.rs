@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::Direct;
 use super::group::{Group, Host};
-use super::store::Founding;
+use super::store::StoredFounding;
 
 pub(super) struct Shared {
     pub(super) host: Host,
@@ -18,7 +18,7 @@ pub(super) struct Shared {
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.
     pub(super) group: watch::Sender<Option<Arc<Group>>>,
-    pub(super) founding: watch::Sender<Option<Arc<Founding>>>,
+    pub(super) founding: watch::Sender<Option<Arc<StoredFounding>>>,
 }
 
 impl Shared {
@@ -26,7 +26,7 @@ impl Shared {
     pub(super) fn status(&self, membership: u64) -> Status {
         let progress = &self.host.execution.progress;
         let serving = *progress.serving.borrow();
-        self.lineage.borrow().status(membership, serving, progress.calls.load(Ordering::Relaxed))
+        self.lineage.borrow().status(membership, serving, progress.calls.load(Ordering::Relaxed), self.host.folder)
     }
 
     /// The replica of this membership, if it is the newest and runs.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! memberships    the lineage: format u32 | memberships | CRC-32C
+//! folder         what it stores about itself: format u32 | id | the membership that it has begun u64 | CRC-32C
 //! founding-N/    the state with which membership N begins, as a checkpoint
 //! group-N/       the journal and the checkpoints of the replica under membership N
 //! ```
@@ -11,14 +12,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::split_chunks;
+use mod_smart::codec::CodecError;
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
-use replica_host::disk::{DirDisk, Disk as _, unknown_format};
+use replica_host::disk::{DirDisk, Disk, unknown_format};
+use replica_host::journal::{Format, JournalOptions};
+use replica_host::replica::past;
 use service_protocol::executor::Image;
+use service_protocol::folder::{Folder, FolderId};
 use service_protocol::membership::Membership;
 use service_protocol::succession::Lineage;
 
 use crate::error::Error;
+use crate::key::random;
 
 /// The folder, locked. Its methods block.
 #[derive(Clone, Debug)]
@@ -26,7 +32,7 @@ pub(super) struct Store(Arc<DirDisk>);
 
 /// A stored founding state, from which other nodes fetch.
 #[derive(Debug)]
-pub(super) struct Founding {
+pub(super) struct StoredFounding {
     pub(super) membership: u64,
     pub(super) manifest: Manifest,
     checkpoints: CheckpointStore,
@@ -36,7 +42,7 @@ pub(super) struct Founding {
 pub(super) enum Beginning {
     InMemory(Image),
     /// It is read only if the replica has no checkpoint. Otherwise a start would hold two states.
-    Stored(Arc<Founding>),
+    Stored(Arc<StoredFounding>),
 }
 
 impl Beginning {
@@ -57,7 +63,7 @@ pub(super) fn image_of(chunks: Vec<Bytes>) -> Result<Image, Error> {
     Image::decode(pieces).map_err(Error::node)
 }
 
-impl Founding {
+impl StoredFounding {
     pub(super) fn chunk(&self, index: u32) -> Option<Bytes> {
         let chunk = self.checkpoints.read_chunk(INSTANCE, index);
         chunk.inspect_err(|error| tracing::error!(%error, "cannot read the founding state for another node")).ok()?
@@ -69,43 +75,63 @@ impl Store {
         Ok(Self(Arc::new(DirDisk::open(dir).map_err(Error::node)?)))
     }
 
-    /// The stored lineage, checked against the membership that the node was given. A newer one replaces it, but
-    /// is not stored: it may be an operator's mistake, and the next start must then be able to go back.
+    /// See [`Lineage::resume`].
     pub(super) fn lineage(&self, given: &Membership) -> Result<Lineage, Error> {
-        let mut lineage = self.read_lineage()?.unwrap_or_else(|| Lineage::new(given.clone()));
-        let is_same = lineage.get(given.number()).is_none_or(|stored| stored == given);
-        if !is_same || lineage.newest().name() != given.name() {
-            return Err(Error::config(format_args!(
-                "{} holds the data of another service, or membership {} was edited. Start with the unchanged membership; an administrator changes it with a request",
-                self.0.root().display(),
-                given.number()
-            )));
-        }
-        if given.number() > lineage.newest().number() && !lineage.extend(given) {
-            lineage = Lineage::new(given.clone());
-        }
-        Ok(lineage)
+        let stored = self.read(LINEAGE, Lineage::decode, "remove it, and start with the newest membership")?;
+        Lineage::resume(stored, given).map_err(|contradiction| {
+            let remedy = "Start with the unchanged membership; an administrator changes it with a request";
+            Error::config(format_args!("{}: {contradiction}. {remedy}", self.0.root().display()))
+        })
     }
 
-    fn read_lineage(&self) -> Result<Option<Lineage>, Error> {
-        let path = self.0.root().join(LINEAGE);
+    pub(super) fn write_lineage(&self, lineage: &Lineage) -> Result<(), Error> {
+        self.write(LINEAGE, &lineage.encode())
+    }
+
+    /// What the folder stores about itself. It gets an id if it has none.
+    pub(super) fn folder(&self) -> Result<Folder, Error> {
+        if let Some(folder) = self.read(FOLDER, Folder::decode, "remove it, and start again")? {
+            return Ok(folder);
+        }
+        let folder = Folder::new(FolderId(random()?));
+        self.write_folder(folder).map(|()| folder)
+    }
+
+    pub(super) fn write_folder(&self, folder: Folder) -> Result<(), Error> {
+        self.write(FOLDER, &folder.encode())
+    }
+
+    /// The content of a small file, if it exists. `remedy` is for a damaged one.
+    fn read<T>(
+        &self,
+        name: &str,
+        decode: fn(Bytes) -> Result<T, CodecError>,
+        remedy: &str,
+    ) -> Result<Option<T>, Error> {
+        let path = self.0.root().join(name);
         let bytes = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|cause| Error::node(format_args!("cannot read {}: {cause}", path.display())))?,
         };
         let intact = bytes.split_last_chunk().filter(|(content, sum)| crc32c::crc32c(content).to_be_bytes() == **sum);
         let Some((content, _)) = intact else {
-            let remedy = "remove it, and start with the newest membership";
             return Err(Error::node(format_args!("{} is damaged: {remedy}", path.display())));
         };
-        let lineage = content.strip_prefix(&FORMAT).and_then(|rest| Lineage::decode(rest.to_vec().into()).ok());
-        lineage.map(Some).ok_or_else(|| Error::node(unknown_format(path, "memberships")))
+        let value = content.strip_prefix(&FORMAT).and_then(|rest| decode(rest.to_vec().into()).ok());
+        value.map(Some).ok_or_else(|| Error::node(unknown_format(path, "data folder")))
     }
 
-    pub(super) fn write_lineage(&self, lineage: &Lineage) -> Result<(), Error> {
-        let mut bytes = [&FORMAT[..], &lineage.encode()].concat();
+    fn write(&self, name: &str, content: &[u8]) -> Result<(), Error> {
+        let mut bytes = [&FORMAT[..], content].concat();
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-        self.0.replace(LINEAGE, "memberships.new", &bytes).map_err(Error::node)
+        self.0.replace(name, &format!("{name}.new"), &bytes).map_err(Error::node)
+    }
+
+    /// See [`past::begin_as_new`].
+    pub(super) fn begin_as_new(&self, membership: &Membership) -> Result<(), Error> {
+        let disk = DirDisk::open(self.group_dir(membership.number()).join(JOURNAL)).map_err(Error::node)?;
+        let options = JournalOptions { format: Format::Plain, ..JournalOptions::default() };
+        past::begin_as_new(&(Arc::new(disk) as Arc<dyn Disk>), membership.view().group(), options).map_err(Error::node)
     }
 
     pub(super) fn group_dir(&self, membership: u64) -> PathBuf {
@@ -113,20 +139,20 @@ impl Store {
     }
 
     /// The founding state of this membership, unless it is missing or damaged.
-    pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<Founding>, Error> {
+    pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<StoredFounding>, Error> {
         if !self.founding_dir(membership).exists() {
             return Ok(None);
         }
         let (checkpoints, manifest) = self.open_founding(membership)?;
-        Ok(manifest.map(|manifest| Founding { membership: membership.number(), manifest, checkpoints }))
+        Ok(manifest.map(|manifest| StoredFounding { membership: membership.number(), manifest, checkpoints }))
     }
 
-    pub(super) fn write_founding(&self, image: &Image) -> Result<Founding, Error> {
+    pub(super) fn write_founding(&self, image: &Image) -> Result<StoredFounding, Error> {
         let (checkpoints, _) = self.open_founding(image.membership())?;
         let checkpoint = SharedCheckpoint { instance: INSTANCE, sessions: Bytes::new(), application: image.encode() };
         let manifest = checkpoints.save_shared(&checkpoint).map_err(Error::node)?;
         checkpoints.release_memory();
-        Ok(Founding { membership: image.membership().number(), manifest, checkpoints })
+        Ok(StoredFounding { membership: image.membership().number(), manifest, checkpoints })
     }
 
     /// Verifies the stored state, if there is one, and keeps only its manifest.
@@ -166,7 +192,9 @@ impl Store {
 
 pub(super) const FOUNDING: &str = "founding-";
 pub(super) const GROUP: &str = "group-";
+pub(super) const JOURNAL: &str = "journal";
 const LINEAGE: &str = "memberships";
+const FOLDER: &str = "folder";
 const FORMAT: [u8; 4] = 1_u32.to_be_bytes();
 
 /// The instance under which a founding state is stored. It means nothing.

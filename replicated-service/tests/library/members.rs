@@ -83,29 +83,54 @@ async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_fille
     world.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_down_at_a_change_votes_at_once_although_another_never_answers_again() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    until("all serve", || world.nodes.values().all(Node::is_serving)).await;
+    // Member 2 serves again when a quorum has had its clocks ordered, so the state then names the folder of member 4.
+    world.stop(1).await;
+    world.stop(2).await;
+    world.start(2).await;
+    until("member 2 serves", || world.nodes[&2].is_serving()).await;
+    world.start(1).await;
+    world.stop(4).await;
+    client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    world.stop(3).await;
+    world.start(4).await;
+    assert_eq!(client.invoke("x").await.unwrap(), "2");
+    world.end().await;
+}
+
 #[tokio::test]
 async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_old_group_waits_for_the_new() {
     let mut world = World::of(1, |membership| membership).await;
     let (group, first) = (world.group.clone(), world.group.membership().clone());
     let start_with = async |id, membership| {
         let key = SecretKey::load(group.data_dir(id).with_extension("key")).unwrap();
-        Node::start(NodeConfig::new(membership, key, group.data_dir(id)), Log::default()).await.unwrap()
+        Node::start(NodeConfig::new(membership, key, group.data_dir(id)), Log::default()).await
     };
     assert_eq!(world.client().await.invoke("x").await.unwrap(), "1");
     world.stop(1).await;
     let edited = first.next().any_client().build().unwrap();
-    for membership in [edited.next().build().unwrap(), edited] {
-        start_with(1, membership).await.stop().await;
-    }
+    let stranded = start_with(1, edited.next().build().unwrap()).await.unwrap_err().to_string();
+    assert!(stranded.contains("membership 2 begins is missing or damaged, and there is no other member"), "{stranded}");
+    start_with(1, edited).await.unwrap().stop().await;
     world.start(1).await;
     assert_eq!(world.nodes[&1].membership(), first);
     let client = world.client().await;
     assert_eq!(client.invoke("x").await.unwrap(), "2");
 
-    // With the new file the new member knows nobody who has the state.
     let (config, second) = group.new_member(2, first.next().without_member(1)).unwrap();
     let (second, old_folder) = (second.build().unwrap(), group.data_dir(1).join("group-0"));
-    let mistaken = start_with(2, second.clone()).await;
+    assert!(start_with(2, second.clone()).await.is_err(), "with the new file it knows nobody who has the state");
+    // It does not learn of the change, because it takes the membership after the first for another one.
+    let elsewhere = first.next().any_client().build().unwrap();
+    let listen = second.members()[0].address.parse().unwrap();
+    let key = SecretKey::load(group.data_dir(2).with_extension("key")).unwrap();
+    let mistaken = NodeConfig::new(elsewhere, key, group.data_dir(2)).listen(listen);
+    let mistaken = Node::start(mistaken, Log::default()).await.unwrap();
     let (changed, ()) = tokio::join!(client.change_members(second.clone()), async {
         until("the change is executed", || world.nodes[&1].membership() == second).await;
         tokio::time::sleep(Duration::from_millis(1500)).await;

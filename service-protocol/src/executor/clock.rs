@@ -27,10 +27,12 @@ impl Clock {
         &self.seed
     }
 
-    pub(super) fn note(&mut self, view: &View, reading: &Reading) {
+    /// Returns whether the reading is its member's latest.
+    pub(super) fn note(&mut self, view: &View, reading: &Reading) -> bool {
         self.seed = Sha256::new().chain_update(self.seed).chain_update(reading.nonce).finalize().into();
         // Not the last one: a faulty member can order the old readings of others again.
         let highest = self.readings.entry(reading.member).or_default();
+        let is_latest = reading.micros >= *highest;
         *highest = reading.micros.max(*highest);
         // Also where members only crash: a clock may still be wrong, and the time never goes back.
         let is_reached = |micros: &u64| {
@@ -38,6 +40,7 @@ impl Clock {
         };
         let later = self.readings.values().copied().filter(|micros| *micros > self.micros);
         self.micros = later.filter(is_reached).max().unwrap_or(self.micros);
+        is_latest
     }
 
     pub(super) fn forget_members(&mut self) {

@@ -14,23 +14,25 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use super::Head;
 use super::clock::Clock;
 use super::replies::Replies;
+use crate::folder::{FolderId, read_folders, write_folders};
+use crate::identity::PublicKey;
 use crate::membership::Membership;
 use crate::service::{BadState, State};
 
 /// The whole replicated state at one point of the order. It shares the memory of the service's pages.
 #[derive(Clone, Debug)]
 pub struct Image {
-    head: Head,
+    head: Box<Head>,
     state: State,
 }
 
 impl Image {
-    pub(super) const fn new(head: Head, state: State) -> Self {
-        Self { head, state }
+    pub(super) fn new(head: Head, state: State) -> Self {
+        Self { head: Box::new(head), state }
     }
 
     pub(super) fn into_parts(self) -> (Head, State) {
-        (self.head, self.state)
+        (*self.head, self.state)
     }
 
     /// The membership that goes on from it.
@@ -45,16 +47,23 @@ impl Image {
         self.head.delivered
     }
 
+    /// The last data folder that this member is known to have had.
+    #[must_use]
+    pub fn folder_of(&self, member: PublicKey) -> Option<FolderId> {
+        self.head.folders.get(&member).copied()
+    }
+
     /// Its bytes, with each page as a piece.
     #[must_use]
     pub fn encode(&self) -> Snapshot {
-        let Head { membership, delivered, position, clock, replies } = &self.head;
+        let Head { membership, delivered, position, clock, replies, folders } = &*self.head;
         let mut head = Writer::with_capacity(4096);
         membership.write(&mut head);
         head.u64(delivered.0);
         head.u64(*position);
         clock.write(&mut head);
         replies.write(&mut head);
+        write_folders(folders, &mut head);
         head.count(self.state.pages().len());
         self.state.pages().iter().for_each(|page| head.u64(page.len() as u64));
         let mut first = Writer::with_capacity(8);
@@ -82,13 +91,14 @@ impl Image {
             position: reader.u64()?,
             clock: Clock::read(&mut reader)?,
             replies: Replies::read(&mut reader)?,
+            folders: read_folders(&mut reader)?,
         };
         let pages = reader.list(usize::MAX, 8, |reader| rest.take(reader.u64()?))?;
         reader.finish()?;
         if rest.bytes > 0 {
             return Err(CodecError::Trailing(rest.bytes).into());
         }
-        Ok(Self { head, state: State::from_pages(pages) })
+        Ok(Self::new(head, State::from_pages(pages)))
     }
 }
 

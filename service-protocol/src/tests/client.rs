@@ -21,7 +21,7 @@ fn connected() -> Client {
 }
 
 fn status(membership: u64, next: Option<Membership>) -> ToClient {
-    ToClient::Status(Status { membership, is_serving: next.is_none(), calls: 7, next })
+    ToClient::Status(Status { membership, is_serving: next.is_none(), calls: 7, folder: Key(0).folder(), next })
 }
 
 fn hear(client: &mut Client, members: &[u16], message: &ToClient) -> Vec<Output> {

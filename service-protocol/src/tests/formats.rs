@@ -4,8 +4,9 @@ use bytes::Bytes;
 use mod_smart::{Client, Digest, FrontendId, InstanceId, Manifest, ReplicaId, Request, RequestId, Sequence, SessionId};
 use sha2::{Digest as _, Sha256};
 
-use super::{Key, USER, membership, text};
+use super::{Key, USER, change_to, membership, text};
 use crate::command::{Call, Operation, Reading};
+use crate::folder::Folder;
 use crate::identity::Caller;
 use crate::message::{Status, ToClient, ToMember};
 use crate::outcome::{Failure, Outcome};
@@ -42,9 +43,12 @@ fn commands() -> Vec<(Client, Bytes)> {
     let group = membership().view().group();
     let reading = |id: u8| {
         let member = ReplicaId(id.into());
-        (Client::Replica(member), Reading::sign(group, member, 1000 + u64::from(id), [id; 32], &Key(id)).encode())
+        (
+            Client::Replica(member),
+            Reading::sign(group, (member, Key(id).folder()), 1000 + u64::from(id), [id; 32], &Key(id)).encode(),
+        )
     };
-    let operations = vec![Operation::Execute(text("a")), Operation::Query(text("b")), Operation::Change(membership())];
+    let operations = vec![Operation::Execute(text("a")), Operation::Query(text("b")), change_to(membership())];
     let call = Call { introduction: USER.introduce(CALLER), number: 2, repeated_since: Some(3), operations };
     (0..3).map(reading).chain([(Client::Frontend(FrontendId(CALLER.0)), call.encode())]).collect()
 }
@@ -73,7 +77,13 @@ fn messages() -> impl Iterator<Item = Bytes> {
     let failures = [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext].map(Err);
     let outcome = Outcome::Results(failures.into_iter().chain([Ok(text("a"))]).collect()).encode();
     let to_client = [
-        ToClient::Status(Status { membership: 1, is_serving: true, calls: 2, next: Some(membership()) }),
+        ToClient::Status(Status {
+            membership: 1,
+            is_serving: true,
+            calls: 2,
+            folder: Key(3).folder(),
+            next: Some(membership()),
+        }),
         ToClient::Reply { number: 1, outcome },
         ToClient::SessionEnded { membership: 1, lowest: SessionId(2) },
         ToClient::Answer { id: 1, result: Some(text("a")) },
@@ -95,13 +105,15 @@ fn what_is_stored_and_sent_keeps_its_bytes() {
         ("commands", digest(commands().into_iter().map(|(_, body)| body))),
         ("image", digest([image()])),
         ("memberships", digest([lineage.encode()])),
+        ("folder", digest([Folder { id: Key(1).folder(), begun: 2 }.encode()])),
         ("messages", digest(messages())),
     ];
     let pinned = [
-        ("commands", "ae2cd46c8436e406"),
-        ("image", "1f97d37df32f730e"),
+        ("commands", "196437d673cc5fb4"),
+        ("image", "3ca72157aadacd05"),
         ("memberships", "0d2010e39ab3d068"),
-        ("messages", "62aa8f8d2004dbc4"),
+        ("folder", "75ad87838bfb2aa5"),
+        ("messages", "7d9dd38cb487d1c4"),
     ];
     assert_eq!(found, pinned.map(|(name, digest)| (name, digest.to_owned())));
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mod_smart::settings::{FaultModel, WrittenSettings};
 use mod_smart::{Client, FrontendId, InstanceId, ReplicaId, Request, RequestId, Sequence, SessionId};
 
-use super::{ADMINISTRATOR, Key, Keys, USER, membership, text};
+use super::{ADMINISTRATOR, Key, Keys, USER, change_to, membership, text};
 use crate::command::{Call, Command, Invalid, Operation, Reading, validate};
 use crate::executor::Image;
 use crate::identity::{Caller, Peer};
@@ -16,7 +16,7 @@ use crate::service::{At, BadState, Service, State};
 
 /// Keeps its operations as pages, and answers with their number.
 #[derive(Default)]
-struct Log(Vec<Bytes>);
+pub(super) struct Log(Vec<Bytes>);
 
 impl Service for Log {
     fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes {
@@ -43,10 +43,10 @@ impl Service for Log {
     }
 }
 
-struct Member(Server<Log>);
+pub(super) struct Member(pub(super) Server<Log>);
 
 impl Member {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::from(Server::new(Log::default(), membership()).image())
     }
 
@@ -57,7 +57,7 @@ impl Member {
         Self(server)
     }
 
-    fn deliver(&mut self, instance: u64, requests: &[Request]) -> Messages {
+    pub(super) fn deliver(&mut self, instance: u64, requests: &[Request]) -> Messages {
         let mut messages = Vec::new();
         self.0.deliver(self.0.membership().number(), InstanceId(instance), requests, &mut messages);
         messages
@@ -90,11 +90,11 @@ fn caller(number: usize) -> Caller {
     Caller(name)
 }
 
-fn request(client: Client, body: Bytes) -> Request {
+pub(super) fn request(client: Client, body: Bytes) -> Request {
     Request { id: RequestId { client, session: SessionId(1), sequence: Sequence(1) }, body }
 }
 
-fn call_of(
+pub(super) fn call_of(
     key: &Key,
     (name, number, repeated_since): (usize, u64, Option<u64>),
     operations: Vec<Operation>,
@@ -107,8 +107,14 @@ fn call(name: usize, number: u64, repeated_since: Option<u64>, operation: &'stat
     call_of(&USER, (name, number, repeated_since), vec![Operation::Execute(text(operation))])
 }
 
-fn reading(member: u8, micros: u64) -> Request {
-    let reading = Reading::sign(membership().view().group(), ReplicaId(member.into()), micros, [0; 32], &Key(member));
+pub(super) fn reading(member: u8, micros: u64) -> Request {
+    let reading = Reading::sign(
+        membership().view().group(),
+        (ReplicaId(member.into()), Key(member).folder()),
+        micros,
+        [0; 32],
+        &Key(member),
+    );
     request(Client::Replica(ReplicaId(3)), reading.encode())
 }
 
@@ -175,7 +181,7 @@ fn a_query_waits_for_what_the_member_has_accepted_or_may_have_before_its_restart
     assert_eq!(member.query(Some(1)), [Some(text("1"))]);
     assert_eq!(member.query(None), [None], "it has lost its votes");
     assert_eq!(member.query(Some(2)), []);
-    let change = call_of(&ADMINISTRATOR, (2, 1, None), vec![Operation::Change(membership().next().build().unwrap())]);
+    let change = call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())]);
     assert_eq!(answers(member.deliver(2, &[change])), [None], "the next membership may have gone on");
     assert_eq!(member.query(Some(0)), [None]);
 }
@@ -183,7 +189,7 @@ fn a_query_waits_for_what_the_member_has_accepted_or_may_have_before_its_restart
 #[test]
 fn only_an_administrator_changes_the_membership_and_nothing_is_executed_after_that_in_the_old_one() {
     let (mut member, next) = (Member::new(), membership().next().without_member(3).build().unwrap());
-    let change = |key, number, to| call_of(key, (1, number, None), vec![Operation::Change(to)]);
+    let change = |key, number, to| call_of(key, (1, number, None), vec![change_to(to)]);
     assert_eq!(member.execute(change(&USER, 1, next.clone())), Outcome::Results(vec![Err(Failure::NotAdministrator)]));
     assert_eq!(member.execute(change(&ADMINISTRATOR, 2, membership())), Outcome::Results(vec![Err(Failure::NotNext)]));
     assert_eq!(member.deliver(2, &[change(&ADMINISTRATOR, 3, next.clone()), call(2, 1, None, "x")]).len(), 1);
@@ -201,7 +207,7 @@ fn nobody_speaks_for_another_client_or_another_clock() {
     assert_eq!(check(&call_of(&Key(7), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted));
     assert_eq!(check(&call_of(&Key(3), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted), "a member");
     assert_eq!(check(&reading(0, 1)), Ok(()));
-    let forged = Reading::sign(membership().view().group(), ReplicaId(0), 1, [0; 32], &Key(3));
+    let forged = Reading::sign(membership().view().group(), (ReplicaId(0), Key(0).folder()), 1, [0; 32], &Key(3));
     assert_eq!(check(&Request { body: forged.encode(), ..reading(0, 1) }), Err(Invalid::Signature));
     let resubmitted = request(Client::Replica(ReplicaId(3)), good.body);
     assert_eq!((check(&resubmitted), Member::new().deliver(1, &[resubmitted])), (Ok(()), Vec::new()));
@@ -211,7 +217,7 @@ fn nobody_speaks_for_another_client_or_another_clock() {
 fn an_image_has_the_same_pages_however_it_is_cut_and_changed_bytes_never_panic() {
     let (mut member, mut random) = (Member::new(), fastrand::Rng::with_seed(1));
     member.deliver(1, &[call(1, 1, None, "one"), call(2, 1, None, ""), call(3, 1, None, "three"), reading(0, 5)]);
-    let (image, change) = (member.0.image().encode(), Operation::Change(membership().next().build().unwrap()));
+    let (image, change) = (member.0.image().encode(), change_to(membership().next().build().unwrap()));
     let samples = [image.concat(), call_of(&USER, (1, 1, Some(1)), vec![change]).body, reading(0, 1).body];
     for _ in 0..500 {
         let mut rest = image.concat();
@@ -232,7 +238,7 @@ fn an_image_has_the_same_pages_however_it_is_cut_and_changed_bytes_never_panic()
 fn a_call_holds_one_change_at_most_and_its_settings_are_checked() {
     let check = |request: &Request| validate(request, &membership(), &Keys, &mut None);
     let settings = WrittenSettings { window: Some(23), ..WrittenSettings::default() };
-    let change = Operation::Change(membership().next().ordering(settings.try_into().unwrap()).build().unwrap());
+    let change = change_to(membership().next().ordering(settings.try_into().unwrap()).build().unwrap());
     let good = call_of(&USER, (1, 1, None), vec![Operation::Execute(text("x")), change.clone()]);
     assert_eq!(check(&good), Ok(()));
     assert!(matches!(check(&call_of(&USER, (1, 1, None), vec![change; 2])), Err(Invalid::Malformed(_))));

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use mod_smart::FaultModel;
 use service_protocol::client::Ticket;
-use service_protocol::command::Operation;
+use service_protocol::command::{Change, Operation};
+use service_protocol::folder::FolderId;
 use service_protocol::membership::Membership;
+use service_protocol::succession::can_begin;
 
 use super::World;
 use super::happening::Happening;
 use super::liars::Liar;
-use super::node::{Folder, Node};
-use super::plan::{NODES_MAX, places};
+use super::node::{Disks, Node};
+use super::plan::{NODES_MAX, key_of, places};
 use crate::sim::counts::WIDE;
 use crate::sim::plan::is_weighted;
 use crate::sim::queue::Place;
@@ -48,7 +50,7 @@ impl World {
         }
     }
 
-    /// Asks for these members, unless a change is under way or too many of them are faulty.
+    /// Asks for these members, unless a change is under way or too many of them are faulty or down.
     pub(super) fn propose(&mut self, members: &[Place]) -> bool {
         let last = self.newest().clone();
         if self.proposed.is_some() || *self.users[0].client.membership() != last {
@@ -60,21 +62,30 @@ impl World {
         if !self.tolerates(&next, None) {
             return false;
         }
-        self.enlist(&next, &last);
+        // A real administrator asks, and waits for the answers.
+        let is_ready = |place: &Place| self.nodes.get(*place).is_none_or(|node| node.process.is_some());
+        let running = members.iter().copied().filter(is_ready).collect::<Vec<_>>();
+        if !can_begin(&last, &next, &running.iter().map(|place| (key_of(*place), FolderId([0; 32]))).collect()) {
+            return false;
+        }
+        self.enlist(&next, &last).into_iter().for_each(|place| self.start(place));
+        let folder_of = |place: &Place| Some((key_of(*place), self.nodes[*place].process.as_ref()?.folder));
+        let folders = running.iter().filter_map(folder_of).collect();
         self.proposed = Some(next.clone());
         let ticket = self.next_number();
-        self.users[0].client.invoke(ticket, Operation::Change(next));
+        self.users[0].client.invoke(ticket, Operation::Change(Change { next, folders }));
         self.poll_user(0, None);
         true
     }
 
-    /// Starts the members that are new, with the membership `given`. As many lie as the group tolerates, or one less.
-    pub(super) fn enlist(&mut self, next: &Membership, given: &Membership) {
+    /// Makes and returns the nodes that are new, with the membership `given`. As many lie as the group tolerates, or one
+    /// less.
+    pub(super) fn enlist(&mut self, next: &Membership, given: &Membership) -> Vec<Place> {
         let mut fresh: Vec<Place> = places(next).into_iter().filter(|place| *place >= self.nodes.len()).collect();
-        for place in &fresh {
+        for _ in &fresh {
             self.nodes.push(Node {
                 given: given.clone(),
-                folder: Folder::default(),
+                disks: Disks::default(),
                 process: None,
                 liar: None,
                 skew: self.random.u64(..=SKEW_MAX_US),
@@ -83,11 +94,9 @@ impl World {
                 dies_in: None,
                 has_lost_disk: false,
             });
-            let wait = Duration::from_micros(self.random.u64(..20_000));
-            self.queue.after(self.now, wait, Happening::Start(*place));
         }
         self.random.shuffle(&mut fresh);
-        for place in fresh.into_iter().take(self.random.usize(1..=2)) {
+        for place in fresh.iter().copied().take(self.random.usize(1..=2)) {
             if self.tolerates(next, Some(place)) {
                 self.nodes[place].liar = Liar::draw(&self.plan.actors, &mut self.random);
                 self.counts.liars(self.nodes[place].liar.is_some().into());
@@ -109,6 +118,7 @@ impl World {
             let (model, quorum) = (view.fault_model(), view.quorum_weight().0);
             format!("=== m{} is to be {members}: {model:?} faults, quorum {quorum}, window {window}", next.number())
         });
+        fresh
     }
 
     /// A node has executed a change. The first to do so is often followed by a fault at once.

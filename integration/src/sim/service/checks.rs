@@ -7,6 +7,7 @@
 //! | agreement | all nodes have the same decisions, executions, checkpoints and founding states |
 //! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
 //! | succession | nodes and clients believe only in memberships that were executed |
+//! | novelty | a replica is told that it is new only if it has never run in that group, with any disk |
 //! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,8 @@ pub(super) struct Checks {
     /// By membership and instance. A founding state is that of instance 0.
     decisions: BTreeMap<(u64, InstanceId), Vec<Digest>>,
     states: BTreeMap<(u64, InstanceId), Digest>,
+    /// The replicas that have ever run, by node and membership.
+    started: BTreeSet<(Place, u64)>,
 }
 
 impl Default for Checks {
@@ -49,6 +52,7 @@ impl Default for Checks {
             times: BTreeMap::new(),
             decisions: BTreeMap::new(),
             states: BTreeMap::new(),
+            started: BTreeSet::new(),
         }
     }
 }
@@ -67,6 +71,10 @@ impl Checks {
         if let Some(entry) = self.history.entry(operation.key).or_default().get_mut(&operation.id) {
             entry.returned = Some((moment, found));
         }
+    }
+
+    pub fn on_started(&mut self, place: Place, membership: u64) {
+        self.started.insert((place, membership));
     }
 
     /// What a member that lags by one write would answer.
@@ -132,6 +140,12 @@ impl World {
     pub(super) fn check_membership(&mut self, place: Place, believed: &Membership) {
         if self.memberships.get(believed.number() as usize) != Some(believed) {
             self.fail("succession", format!("{place} believes in an m{} that nobody asked for", believed.number()));
+        }
+    }
+
+    pub(super) fn check_novelty(&mut self, place: Place, membership: u64) {
+        if self.checks.started.contains(&(place, membership)) {
+            self.fail("novelty", format!("node {place} takes itself for new in m{membership}, and has run there"));
         }
     }
 

@@ -8,7 +8,7 @@ use service_protocol::membership::Membership;
 use super::World;
 use super::clients::CLIENTS;
 use super::happening::{Happening, Relief};
-use super::node::Folder;
+use super::node::Disks;
 use super::plan::{NODES_MAX, place_of, places};
 use super::replica::Hosted;
 use crate::sim::faults::FaultKind;
@@ -101,9 +101,9 @@ impl World {
         self.nodes[place].dies_in = None;
         let Some(process) = self.nodes[place].process.take() else { return };
         self.trace.say(self.now, || format!("{place} ends: {end:?}"));
-        [process.current, process.retiring].into_iter().for_each(|run| self.stop_replica(run));
+        process.replicas.into_values().for_each(|run| self.stop_replica(run));
         if end == End::PowerLost {
-            let Folder { foundings, groups, .. } = &self.nodes[place].folder;
+            let Disks { foundings, groups, .. } = &self.nodes[place].disks;
             groups.values().flatten().chain(foundings.values()).for_each(|disk| disk.lose_power(&mut self.random));
         }
         self.on_reachable(place, false);
@@ -121,38 +121,16 @@ impl World {
 
     pub(super) fn wipe(&mut self, place: Place) {
         self.end(place, End::PowerLost);
-        (self.nodes[place].folder, self.nodes[place].has_lost_disk) = (Folder::default(), true);
+        (self.nodes[place].disks, self.nodes[place].has_lost_disk) = (Disks::default(), true);
     }
 
     /// Whether every membership of this node tolerates it. A member that has yet to vote counts like a lost disk.
     fn may_lose_disk(&mut self, victim: Place) -> bool {
         self.review_lost_disks();
-        let has_voted = self.nodes[victim].folder.groups.contains_key(&self.newest().number());
+        let has_voted = self.nodes[victim].disks.groups.contains_key(&self.newest().number());
         let is_spared = self.count_unfit(Some(victim)) <= faulty_max(self.newest());
         (is_spared || !has_voted)
             && self.memberships.iter().chain(&self.proposed).all(|it| self.tolerates(it, Some(victim)))
-    }
-
-    /// A member that has missed the beginning of its group counts among the `f` until it votes. If that makes too many,
-    /// the group may wait for ever, so its liars stop lying in the consensus. Returns whether that is so.
-    pub(super) fn admit_late_members(&mut self) -> bool {
-        let number = self.newest().number();
-        let is_excused = self.checks.has_begun(number) && self.count_unfit(None) > faulty_max(self.newest());
-        if is_excused {
-            self.counts.note("groups that needed a liar to admit a late member");
-            self.replicas.values_mut().filter(|it| it.membership.number() == number).for_each(|it| it.actor = None);
-        }
-        is_excused
-    }
-
-    /// A known limit of the core. Some members of a new group have voted, and one of them has restarted before that.
-    /// It cannot tell the others that they are new, so they wait for decisions that need their votes.
-    pub(super) fn has_begun_in_part(&self) -> bool {
-        let members = places(self.newest());
-        !self.checks.has_begun(self.newest().number())
-            && members.iter().all(|place| self.newest_replica(*place).is_some())
-            && members.iter().any(|place| self.is_voting(*place) && self.nodes[*place].liar.is_none())
-            && self.count_unfit(None) > faulty_max(self.newest())
     }
 
     /// How many members of the newest membership lie or do not vote, with one more.
@@ -205,8 +183,8 @@ impl World {
             Relief::Cuts => {
                 for (here, there) in self.network.join().into_iter().flat_map(|(a, b)| [(a, b), (b, a)]) {
                     let process = self.nodes.get(here).and_then(|node| node.process.as_ref());
-                    let runs = process.map(|process| [process.current, process.retiring]).unwrap_or_default();
-                    runs.into_iter().flatten().for_each(|run| self.connect(run, there));
+                    let runs = process.map(|process| process.replicas.clone()).unwrap_or_default();
+                    runs.into_values().for_each(|run| self.connect(run, there));
                 }
             }
             Relief::Deafness(place) => self.nodes[place].is_deaf = false,

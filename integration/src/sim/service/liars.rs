@@ -73,9 +73,9 @@ impl World {
         let Some(Liar { deceit, .. }) = self.nodes[place].liar else { return Some(message) };
         let invented = || map::encode(&[u64::MAX]);
         match (deceit, message) {
-            (Deceit::Inventing, ToClient::Status(Status { membership, .. })) => {
+            (Deceit::Inventing, ToClient::Status(Status { membership, folder, .. })) => {
                 let next = self.random.bool().then(|| self.false_successor(membership)).flatten();
-                Some(ToClient::Status(Status { membership, is_serving: true, calls: u64::MAX, next }))
+                Some(ToClient::Status(Status { membership, is_serving: true, calls: u64::MAX, folder, next }))
             }
             (Deceit::Inventing, ToClient::Reply { number, .. }) => {
                 Some(ToClient::Reply { number, outcome: Outcome::Results(vec![Ok(invented())]).encode() })

@@ -1,8 +1,8 @@
 //! Worlds of a replicated map, whose clients' histories must be linearizable.
 //!
-//! Nodes run the real core, journal and checkpoint store, and the real server and succession of `service-protocol`.
+//! Nodes run the real core, journal and checkpoint store, and the real server and supervisor of `service-protocol`.
 //! Clients run its client. What `replicated-service` does with tasks is done here in virtual time: `replica` stands
-//! for the host, `node` for the sessions and the service's thread, and `supervisor` for the supervisor. `faults` and
+//! for the host, `node` for the sessions and the service's thread, and `supervisor` for the data folder. `faults` and
 //! `changes` of the members end after a while, `liars` do not, and then all clients and members must go on.
 
 mod changes;
@@ -83,7 +83,13 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Outcome> {
 /// Checks that so many seeds did enough work for their histories to mean something.
 pub(super) fn check_averages(counts: &Counts, seeds: u64) -> Result<(), String> {
     let count = |what| counts.service.get(what).copied().unwrap_or_default();
-    let least = [(clients::UNORDERED, 50.0), (clients::ORDERED, 5.0), (clients::WRITES, 30.0), (changes::CHANGES, 0.5)];
+    let least = [
+        (clients::UNORDERED, 50.0),
+        (clients::ORDERED, 5.0),
+        (clients::WRITES, 30.0),
+        (changes::CHANGES, 0.5),
+        (recovery::BEGUN_AS_NEW, 1.5),
+    ];
     match least.into_iter().find(|(what, least)| (count(*what) as f64) < least * seeds as f64) {
         Some((what, _)) => Err(format!("only {} {what} in {seeds} seeds", count(what))),
         None => Ok(()),
@@ -114,7 +120,10 @@ impl World {
         };
         // The report tells a service's counts from others by their not being empty.
         world.counts.note("memberships");
-        world.enlist(&first, &first);
+        for place in world.enlist(&first, &first) {
+            let wait = Duration::from_micros(world.random.u64(..20_000));
+            world.queue.after(world.now, wait, Happening::Start(place));
+        }
         for at in 0..CLIENTS {
             let user = world.new_user(at, first.clone());
             world.users.push(user);
@@ -143,13 +152,8 @@ impl World {
     fn finish(mut self) -> Outcome {
         self.end_faults();
         self.pass(LIVENESS);
-        if !self.is_settled && self.admit_late_members() {
-            self.pass(LIVENESS);
-        }
         self.check_history();
-        if !self.is_settled && self.has_begun_in_part() {
-            self.counts.note("groups that stalled at their beginning");
-        } else if !self.is_settled {
+        if !self.is_settled {
             self.fail("liveness", self.unsettled().join("; "));
         }
         self.counts.settling = self.now.0 - self.calm_since.map_or(0, |since| since.0);

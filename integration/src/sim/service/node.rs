@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::{Decision, Event, InstanceId, Manifest, Request, Sealed, Time, Voters};
+use mod_smart::{Decision, Event, InstanceId, Manifest, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use service_protocol::command::validate;
 use service_protocol::executor::Image;
+use service_protocol::folder::{Folder, FolderId};
 use service_protocol::identity::{Caller, Peer, PublicKey};
 use service_protocol::membership::Membership;
 use service_protocol::message::{Status, ToClient, ToMember};
 use service_protocol::server::{Messages, Query, Server, last_accepted};
-use service_protocol::succession::{Lineage, Successor};
+use service_protocol::succession::Lineage;
+use service_protocol::supervisor::Supervisor;
 
 use super::World;
 use super::happening::{Frame, Happening, Link, Run};
@@ -28,7 +30,7 @@ use crate::sim::queue::Place;
 pub(super) struct Node {
     /// The membership that its operator starts it with.
     pub given: Membership,
-    pub folder: Folder,
+    pub disks: Disks,
     pub process: Option<Process>,
     pub liar: Option<Liar>,
     /// How far its clock is ahead, in microseconds.
@@ -45,7 +47,8 @@ pub(super) struct Node {
 
 /// What survives a restart, by the numbers of the memberships.
 #[derive(Default)]
-pub(super) struct Folder {
+pub(super) struct Disks {
+    pub folder: Option<Folder>,
     pub lineage: Option<Bytes>,
     pub foundings: BTreeMap<u64, SimDisk>,
     /// The journal and the checkpoints.
@@ -58,37 +61,26 @@ pub(super) struct Process {
     pub jobs: VecDeque<Job>,
     /// The state after a change, until the supervisor takes it.
     pub changed: Option<Image>,
+    pub supervisor: Supervisor,
+    pub folder: FolderId,
+    /// What it tells others.
     pub lineage: Lineage,
-    pub founding: Option<Founding>,
-    /// The replicas of the newest membership and of the one before.
-    pub current: Option<Run>,
-    pub retiring: Option<Run>,
-    pub inquiry: Inquiry,
+    pub founding: Option<StoredFounding>,
+    /// By the numbers of their memberships.
+    pub replicas: BTreeMap<u64, Run>,
+    pub download: Download,
     pub sessions: BTreeMap<Caller, Link>,
 }
 
-/// What the supervisor has heard from other nodes since its last step.
-pub(super) struct Inquiry {
-    /// Who has replaced the newest membership, and who knows that the one before is replaced.
-    pub successor: Successor,
-    pub known: Option<Successor>,
-    /// The members that say that the newest group has begun.
-    pub begun: Voters,
-    /// The founding state of the newest one.
+/// What a node has fetched of the founding state of its newest membership.
+#[derive(Default)]
+pub(super) struct Download {
     pub manifests: Vec<(PublicKey, Manifest)>,
     pub chunks: BTreeMap<u32, Bytes>,
 }
 
-impl Inquiry {
-    pub fn of(lineage: &Lineage) -> Self {
-        let (successor, known) =
-            (Successor::of(lineage.newest().clone()), lineage.previous().cloned().map(Successor::of));
-        Self { successor, known, begun: Voters::NONE, manifests: Vec::new(), chunks: BTreeMap::new() }
-    }
-}
-
 /// A stored founding state.
-pub(super) struct Founding {
+pub(super) struct StoredFounding {
     pub membership: u64,
     pub manifest: Manifest,
     pub store: CheckpointStore,
@@ -120,14 +112,19 @@ impl Node {
 
 impl Process {
     pub fn status(&self, membership: u64) -> Status {
-        self.lineage.status(membership, self.serving(), self.server.calls())
+        self.lineage.status(membership, self.serving(), self.server.calls(), self.folder)
+    }
+
+    /// The replica of its newest membership.
+    pub fn current(&self) -> Option<Run> {
+        self.replicas.get(&self.lineage.newest().number()).copied()
     }
 
     fn serving(&self) -> Option<u64> {
         self.server.is_serving().then(|| self.server.membership().number())
     }
 
-    fn founding_for(&self, membership: u64, peer: Peer) -> Option<&Founding> {
+    fn founding_for(&self, membership: u64, peer: Peer) -> Option<&StoredFounding> {
         self.lineage.get(membership)?.replica_of(peer.client)?;
         self.founding.as_ref().filter(|founding| founding.membership == membership)
     }
@@ -190,7 +187,7 @@ impl World {
         self.lie_ahead(place, link, &message);
         let (Some(process), peer) = (&self.nodes[place].process, link.peer) else { return };
         let group = |number| {
-            let hosted = self.replicas.get(&process.current?)?;
+            let hosted = self.replicas.get(&process.current()?)?;
             (hosted.membership.number() == number).then_some(hosted)
         };
         match message {
@@ -199,7 +196,7 @@ impl World {
                 awaited.into_iter().for_each(|number| self.push_job(place, Job::Reply(peer, number)));
             }
             ToMember::Request { membership, request } if process.status(membership).is_serving => {
-                let Some((run, hosted)) = process.current.zip(group(membership)) else { return };
+                let Some((run, hosted)) = process.current().zip(group(membership)) else { return };
                 let Ok(request) = Sealed::<Request>::open(request, hosted.membership.view().group(), &Keys) else {
                     return;
                 };
@@ -217,7 +214,7 @@ impl World {
                 self.tell(place, link, ToClient::Manifest(manifest));
             }
             ToMember::FetchChunk { membership, index } => {
-                let read = |founding: &Founding| founding.store.read_chunk(FOUNDING_INSTANCE, index).ok()?;
+                let read = |founding: &StoredFounding| founding.store.read_chunk(FOUNDING_INSTANCE, index).ok()?;
                 self.tell(place, link, ToClient::Chunk(process.founding_for(membership, peer).and_then(read)));
             }
             _ => {}

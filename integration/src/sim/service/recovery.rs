@@ -21,24 +21,31 @@ use crate::sim::node::lifecycle::interrupt_commit;
 use crate::sim::queue::Place;
 
 impl World {
-    /// Recovers the node's replica in this membership, if it is a member. Its first tick sets it to work.
+    pub(super) fn begin_as_new(&mut self, place: Place, membership: &Membership) -> anyhow::Result<()> {
+        let [journal, _] = self.nodes[place].disks.groups.entry(membership.number()).or_default().clone();
+        self.check_novelty(place, membership.number());
+        self.counts.note(BEGUN_AS_NEW);
+        Ok(past::begin_as_new(&(Arc::new(journal) as Arc<dyn Disk>), membership.view().group(), journal_options())?)
+    }
+
+    /// Recovers the node's replica in this membership. Its first tick sets it to work.
     pub(super) fn start_replica(
         &mut self,
         place: Place,
         membership: &Membership,
         founding: Option<Image>,
-    ) -> Option<Run> {
-        membership.replica_of(key_of(place))?;
+    ) -> anyhow::Result<()> {
         let run = self.next_number();
-        let recovered = self.recover(place, run, membership, founding);
-        self.expect(recovered.map_err(|error| format!("node {place} does not recover: {error:#}")))?;
+        self.recover(place, run, membership, founding)?;
+        self.checks.on_started(place, membership.number());
+        self.nodes[place].process.iter_mut().for_each(|process| _ = process.replicas.insert(membership.number(), run));
         self.queue.at(self.now, Happening::Tick(run));
         for other in places(membership) {
             let Some(there) = self.run_at(other, membership.number()) else { continue };
             self.connect(run, other);
             self.connect(there, place);
         }
-        Some(run)
+        Ok(())
     }
 
     fn recover(
@@ -50,9 +57,9 @@ impl World {
     ) -> anyhow::Result<()> {
         let (view, node) = (membership.view(), &mut self.nodes[place]);
         let (me, group) = (membership.replica_of(key_of(place)).context("it is no member")?, view.group());
-        let [journal_disk, states_disk] = node.folder.groups.entry(membership.number()).or_default().clone();
+        let [journal_disk, states_disk] = node.disks.groups.entry(membership.number()).or_default().clone();
         let disk: Arc<dyn Disk> = Arc::new(journal_disk);
-        let options = JournalOptions { segment_bytes: 16 << 10, ..JournalOptions::default() };
+        let options = journal_options();
         let (store, states) = CheckpointStore::open(Arc::new(states_disk), group)?;
         let newest = states.newest.as_ref();
         let mut recovered = Recovered::new(me, view.clone(), limits(membership), newest.map(past::restored))?;
@@ -110,9 +117,9 @@ impl World {
         }
     }
 
-    pub(super) fn stop_replica(&mut self, run: Option<Run>) {
-        let Some(mut hosted) = run.and_then(|run| self.replicas.remove(&run)) else { return };
-        let Some([disk, _]) = self.nodes[hosted.place].folder.groups.get(&hosted.membership.number()) else { return };
+    pub(super) fn stop_replica(&mut self, run: Run) {
+        let Some(mut hosted) = self.replicas.remove(&run) else { return };
+        let Some([disk, _]) = self.nodes[hosted.place].disks.groups.get(&hosted.membership.number()) else { return };
         if !hosted.work.syncing.is_empty() {
             interrupt_commit(&mut hosted.journal, disk, &hosted.work.syncing, &mut self.random);
         }
@@ -120,3 +127,10 @@ impl World {
         disk.memory().heal();
     }
 }
+
+fn journal_options() -> JournalOptions {
+    JournalOptions { segment_bytes: 16 << 10, ..JournalOptions::default() }
+}
+
+/// The name of a count.
+pub(super) const BEGUN_AS_NEW: &str = "replicas that knew that they were new";

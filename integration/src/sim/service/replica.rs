@@ -114,9 +114,7 @@ impl Links for Mesh<'_> {
 impl World {
     /// The replica of this membership at this place.
     pub(super) fn run_at(&self, place: Place, membership: u64) -> Option<Run> {
-        let process = self.nodes.get(place)?.process.as_ref()?;
-        let is_it = |run: &Run| self.replicas.get(run).is_some_and(|it| it.membership.number() == membership);
-        [process.current, process.retiring].into_iter().flatten().find(is_it)
+        self.nodes.get(place)?.process.as_ref()?.replicas.get(&membership).copied()
     }
 
     pub(super) fn take_message(&mut self, place: Place, from: Place, membership: u64, bytes: Bytes) {
@@ -327,11 +325,11 @@ impl World {
             return;
         };
         let (node, group, mut bodies) = (&self.nodes[*place], membership.view().group(), Vec::new());
-        let has_changed = node.process.as_ref().is_some_and(|it| it.server.membership().number() > membership.number());
-        if self.now >= work.reading_due && !has_changed {
+        let process = node.process.as_ref().filter(|it| it.server.membership().number() <= membership.number());
+        if let Some(process) = process.filter(|_| self.now >= work.reading_due) {
             work.reading_due = self.now.after(UNORDERED_READING_PAUSE);
             let (micros, nonce) = (node.claimed_micros(self.now), [self.random.u8(..); 32]);
-            bodies.push(Reading::sign(group, *me, micros, nonce, &signer(key_of(*place).0)).encode());
+            bodies.push(Reading::sign(group, (*me, process.folder), micros, nonce, &signer(key_of(*place).0)).encode());
         }
         if replica.is_silent() && std::mem::replace(&mut work.no_op_after, replica.delivered()) < replica.delivered() {
             bodies.push(Bytes::new());

@@ -59,7 +59,7 @@ pub fn change_known_by_hearsay() -> anyhow::Result<Outcome> {
             world.pass(Duration::from_micros(10));
         }
     }
-    let has_state = |world: &World, place: usize| world.nodes[place].folder.foundings.contains_key(&1);
+    let has_state = |world: &World, place: usize| world.nodes[place].disks.foundings.contains_key(&1);
     let behind: Vec<_> = (0..4).filter(|place| !has_state(&world, *place)).collect();
     let [liar, one, other] = behind[..] else { bail!("{behind:?} have not executed the change") };
     world.nodes[liar].liar = Some(Liar { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });

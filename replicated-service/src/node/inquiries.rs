@@ -1,0 +1,39 @@
+//! Asks other nodes what the supervisor wants to know. Each is asked apart, so a slow one holds up no other.
+
+use std::collections::BTreeSet;
+
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use service_protocol::membership::Member;
+use service_protocol::supervisor::{INQUIRY_INTERVAL, Step, Supervisor};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use super::shared::Shared;
+use crate::link::status_at;
+
+/// Goes on until the answers lead to steps.
+pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec<Step> {
+    let ask = async |asked: u64, member: Member| (asked, member.key, status_at(&member, &shared.host.key, asked).await);
+    let (mut answers, mut under_way) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut ticks = interval_at(Instant::now() + INQUIRY_INTERVAL, INQUIRY_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {
+                let group = shared.group(supervisor.lineage().newest().number());
+                let idle = group.and_then(|group| group.status.borrow().progressed).map(|at| at.elapsed());
+                for (asked, member) in supervisor.inquiries(idle) {
+                    if under_way.insert((asked, member.key)) {
+                        answers.push(ask(asked, member));
+                    }
+                }
+            }
+            Some((asked, key, status)) = answers.next() => {
+                under_way.remove(&(asked, key));
+                let steps = status.map(|status| supervisor.on_status(asked, key, &status)).unwrap_or_default();
+                if !steps.is_empty() {
+                    return steps;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! Takes a node from one membership to the next: it stores the founding state, starts a replica, and retires the last.
+//!
+//! Each input returns [`Step`]s. The host performs them in order, and finishes one before it begins the next. The node
+//! may crash between any two.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mod_smart::Voters;
+
+use crate::executor::Image;
+use crate::folder::Folder;
+use crate::identity::PublicKey;
+use crate::membership::{Member, Membership};
+use crate::message::Status;
+use crate::succession::{Lineage, Successor};
+
+/// What the host must do. A number is that of a membership.
+#[derive(Debug)]
+pub enum Step {
+    /// Give this node's replica in that membership a journal with which it votes at once, unless it has a journal.
+    BeginAsNew(Membership),
+    /// Replace what the folder stores about itself.
+    StoreFolder(Folder),
+    /// Store this founding state, and from then on give it to other nodes.
+    StoreFounding(Image),
+    /// Store these memberships, and from then on tell of them.
+    StoreLineage(Lineage),
+    /// Recover this node's replica in that membership. Without a checkpoint, the service begins with the founding state.
+    Start(Membership, Founding),
+    /// Recover the replica of a membership that the service has left. The node does not need it, so this may fail.
+    Assist(Membership),
+    /// Call [`crate::server::Server::on_recovered`].
+    Serve(u64),
+    /// Restore the service, so that it skips the decisions of earlier groups.
+    Restore(Founding),
+    /// Stop that replica.
+    Stop(u64),
+    /// Remove the journals and checkpoints of the memberships before this one.
+    RemoveGroupsBefore(u64),
+    /// Remove the founding states of the memberships before this one.
+    RemoveFoundingsBefore(u64),
+}
+
+/// Where a founding state is.
+#[derive(Debug)]
+pub enum Founding {
+    /// Here.
+    InMemory(Image),
+    /// In the folder. It is read only if it is needed, or a start would hold two states.
+    Stored,
+}
+
+/// What a node finds when it starts.
+#[derive(Debug)]
+pub struct Found {
+    /// See [`Lineage::resume`].
+    pub lineage: Lineage,
+    /// What the folder stores about itself.
+    pub folder: Folder,
+    /// The founding state of the first of [`Lineage::last_two`] that has an intact one, with its number. That of the
+    /// first membership is the service as it was given.
+    pub founding: Option<(u64, Founding)>,
+    /// Whether the replica of the membership before the newest has stored anything.
+    pub has_previous_group: bool,
+}
+
+/// A member lacks its founding state, and no other node can have it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the state with which membership {0} begins is missing or damaged, and there is no other member to fetch it from"
+)]
+pub struct Stranded(u64);
+
+/// The decisions of one node about its memberships and replicas.
+#[derive(Debug)]
+pub struct Supervisor {
+    me: PublicKey,
+    lineage: Lineage,
+    folder: Folder,
+    /// The membership whose founding state the node has.
+    founded: Option<u64>,
+    /// The memberships whose replicas run: the newest and the one before, at most.
+    replicas: BTreeSet<u64>,
+    heard: Heard,
+}
+
+/// What other nodes have said since the newest membership became known.
+#[derive(Debug)]
+struct Heard {
+    after_newest: Successor,
+    after_previous: Option<Successor>,
+    /// The members that serve under the newest.
+    serving: Voters,
+}
+
+impl Supervisor {
+    /// Begins with the replicas that the folder has the state for.
+    ///
+    /// # Errors
+    /// The node could only wait for ever.
+    pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), Stranded> {
+        let Found { lineage, folder, founding, has_previous_group } = found;
+        let (newest, previous) = (lineage.newest().clone(), lineage.previous().filter(|_| has_previous_group).cloned());
+        let (founded, heard) = (founding.as_ref().map(|(number, _)| *number), Heard::nothing(&lineage));
+        let (mut this, mut steps) =
+            (Self { me, lineage, folder, founded, replicas: BTreeSet::new(), heard }, Vec::new());
+        match founding {
+            Some((number, founding)) if number == newest.number() => {
+                this.store_lineage(&mut steps);
+                this.begin(founding, &mut steps);
+                steps.extend(previous.filter(|previous| this.runs(previous)).map(Step::Assist));
+            }
+            Some((_, founding)) => {
+                steps.extend(previous.filter(|it| this.runs(it)).map(|it| Step::Start(it, founding)))
+            }
+            None => {}
+        }
+        if this.lacks_founding() && this.replicas.is_empty() && this.helpers().is_empty() {
+            return Err(Stranded(newest.number()));
+        }
+        Ok((this, steps))
+    }
+
+    /// The memberships that the node knows.
+    #[must_use]
+    pub const fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Whether the host must fetch the founding state of the newest membership from the [helpers](Self::helpers).
+    #[must_use]
+    pub fn lacks_founding(&self) -> bool {
+        let newest = self.lineage.newest();
+        newest.replica_of(self.me).is_some() && !self.replicas.contains(&newest.number())
+    }
+
+    /// The other nodes that may have the founding state of the newest membership, with their newest addresses.
+    #[must_use]
+    pub fn helpers(&self) -> Vec<Member> {
+        let members = self.lineage.last_two().rev().flat_map(Membership::members);
+        let by_key: BTreeMap<_, _> = members.filter(|it| it.key != self.me).map(|it| (it.key, it)).collect();
+        by_key.into_values().cloned().collect()
+    }
+
+    /// Whom the host must ask about which membership, every [`INQUIRY_INTERVAL`]. `idle` is the time since the replica of
+    /// the newest membership has last delivered, if it has. A group that decides has no successor.
+    #[must_use]
+    pub fn inquiries(&self, idle: Option<Duration>) -> Vec<(u64, Member)> {
+        let Heard { after_newest, after_previous, serving } = &self.heard;
+        let (newest, is_retiring) = (self.lineage.newest(), self.retiring().is_some());
+        let (is_stalled, awaits_beginning) = (idle.is_none_or(|idle| idle >= STALL), is_retiring && !self.has_begun());
+        let of_newest = newest.places().filter(|(replica, _)| {
+            is_stalled && !after_newest.told().contains(*replica) || awaits_beginning && !serving.contains(*replica)
+        });
+        let mut inquiries: Vec<_> = of_newest.map(|(_, member)| (newest.number(), member.clone())).collect();
+        if let Some((previous, after)) = self.lineage.previous().zip(after_previous.as_ref())
+            && is_retiring
+            && !after.is_widely_known()
+        {
+            let silent = previous.places().filter(|(replica, _)| !after.told().contains(*replica));
+            inquiries.extend(silent.map(|(_, member)| (previous.number(), member.clone())));
+        }
+        inquiries
+    }
+
+    /// The node with this key has answered an inquiry about the membership with the number `asked`.
+    #[must_use]
+    pub fn on_status(&mut self, asked: u64, key: PublicKey, status: &Status) -> Vec<Step> {
+        let (newest, mut steps) = (self.lineage.newest().number(), Vec::new());
+        let Some(member) = self.lineage.get(asked).and_then(|it| it.replica_of(key)) else { return steps };
+        if asked == newest {
+            if status.is_serving {
+                self.heard.serving.insert(member);
+            }
+            if let Some(next) = self.heard.after_newest.on_status(member, status) {
+                self.adopt(&next, &mut steps);
+            }
+        } else if let Some(after) = self.heard.after_previous.as_mut().filter(|_| asked + 1 == newest) {
+            after.on_status(member, status);
+        }
+        let is_known = self.heard.after_previous.as_ref().is_some_and(Successor::is_widely_known);
+        if let Some(previous) = self.retiring().filter(|_| is_known && self.has_begun()) {
+            self.replicas.remove(&previous);
+            // The node may only have been started with the newest membership, which is now known to be real.
+            let lineage = Step::StoreLineage(self.lineage.clone());
+            steps.extend([Step::Stop(previous), lineage, Step::RemoveGroupsBefore(newest)]);
+        }
+        steps
+    }
+
+    /// The service has executed a change, or the founding state of the newest membership was fetched.
+    #[must_use]
+    pub fn on_founded(&mut self, image: Image) -> Vec<Step> {
+        let (next, mut steps) = (image.membership().clone(), Vec::new());
+        let (number, is_newest) = (next.number(), next == *self.lineage.newest());
+        if self.founded == Some(number) || !(is_newest || next.follows(self.lineage.newest())) {
+            return steps;
+        }
+        if image.folder_of(self.me) == Some(self.folder.id) && self.folder.begun < number {
+            self.folder.begun = number;
+            // In this order a crash loses neither the right to vote at once, nor the record that it was used.
+            steps.extend([Step::BeginAsNew(next.clone()), Step::StoreFolder(self.folder)]);
+        }
+        // Before the lineage, so that this node has the state as soon as it tells of the change.
+        self.founded = Some(number);
+        steps.push(Step::StoreFounding(image.clone()));
+        if is_newest {
+            self.store_lineage(&mut steps);
+        } else {
+            self.adopt(&next, &mut steps);
+        }
+        steps.push(Step::RemoveFoundingsBefore(number));
+        self.begin(Founding::InMemory(image), &mut steps);
+        steps
+    }
+
+    /// Makes the membership after the newest the newest.
+    fn adopt(&mut self, next: &Membership, steps: &mut Vec<Step>) {
+        let kept = self.replicas.split_off(&self.lineage.newest().number());
+        steps.extend(std::mem::replace(&mut self.replicas, kept).into_iter().map(Step::Stop));
+        self.lineage.extend(next);
+        self.heard = Heard::nothing(&self.lineage);
+        self.store_lineage(steps);
+    }
+
+    /// Without the stored lineage, a node that has removed a group's folder would take that group for a new one.
+    fn store_lineage(&self, steps: &mut Vec<Step>) {
+        let previous = self.lineage.newest().number().saturating_sub(1);
+        steps.extend([Step::StoreLineage(self.lineage.clone()), Step::RemoveGroupsBefore(previous)]);
+    }
+
+    fn begin(&mut self, founding: Founding, steps: &mut Vec<Step>) {
+        let newest = self.lineage.newest().clone();
+        let number = newest.number();
+        if self.runs(&newest) {
+            steps.extend([Step::Start(newest, founding), Step::Serve(number)]);
+        } else if number > 0 {
+            steps.push(Step::Restore(founding));
+        }
+    }
+
+    /// Counts the replica of this membership as running, if the node has one in it.
+    fn runs(&mut self, membership: &Membership) -> bool {
+        membership.replica_of(self.me).is_some() && self.replicas.insert(membership.number())
+    }
+
+    /// The membership before the newest, if its replica runs only for others. While the founding state is missing, that
+    /// replica may yet reach the change itself.
+    fn retiring(&self) -> Option<u64> {
+        let previous = self.lineage.previous()?.number();
+        (self.replicas.contains(&previous) && !self.lacks_founding()).then_some(previous)
+    }
+
+    /// Only then do enough members have the founding state: an old member may know of the change by hearsay, and need
+    /// the old group to reach that state.
+    fn has_begun(&self) -> bool {
+        self.lineage.newest().view().is_believable(self.heard.serving)
+    }
+}
+
+impl Heard {
+    fn nothing(lineage: &Lineage) -> Self {
+        let (after_newest, after_previous) =
+            (Successor::of(lineage.newest().clone()), lineage.previous().cloned().map(Successor::of));
+        Self { after_newest, after_previous, serving: Voters::NONE }
+    }
+}
+
+/// How often the host makes the [inquiries](Supervisor::inquiries).
+pub const INQUIRY_INTERVAL: Duration = Duration::from_millis(400);
+
+/// Members order their clocks twice a second, so a group that decides nothing for this long has stalled or ended.
+const STALL: Duration = Duration::from_secs(2);

@@ -1,0 +1,103 @@
+//! The steps of a node from one membership to the next.
+
+use mod_smart::{Client, ReplicaId, Request};
+
+use super::server::{Member, call_of, reading, request};
+use super::{ADMINISTRATOR, Key, change_to, membership};
+use crate::command::Reading;
+use crate::executor::Image;
+use crate::folder::{Folder, FolderId, Folders};
+use crate::membership::Membership;
+use crate::message::Status;
+use crate::succession::{Lineage, can_begin};
+use crate::supervisor::{Found, Founding, Step, Supervisor};
+
+/// Member 3 is replaced by 4.
+fn second() -> Membership {
+    membership().next().without_member(3).member(4, "node4:1", Key(4).public()).build().unwrap()
+}
+
+/// The state after these requests and the change, which names the folder of member 1.
+fn founding_state(before: &[Request]) -> Image {
+    let mut member = Member::new();
+    member.deliver(1, before);
+    member.deliver(2, &[call_of(&ADMINISTRATOR, (1, 1, None), vec![change_to(second())])]);
+    member.0.image()
+}
+
+fn started(me: u8, folder: Folder) -> Supervisor {
+    let (lineage, founding) = (Lineage::new(membership()), Some((0, Founding::InMemory(Member::new().0.image()))));
+    Supervisor::recover(Key(me).public(), Found { lineage, folder, founding, has_previous_group: false }).unwrap().0
+}
+
+fn names(steps: &[Step]) -> Vec<String> {
+    steps.iter().map(|step| format!("{step:?}").chars().take_while(char::is_ascii_alphabetic).collect()).collect()
+}
+
+fn status(membership: u64, next: Option<Membership>) -> Status {
+    Status { membership, is_serving: next.is_none(), calls: 0, folder: Key(0).folder(), next }
+}
+
+#[test]
+fn a_member_votes_at_once_only_with_the_folder_that_it_had_before_the_change_and_only_once() {
+    let is_new = |me, folder, before: &[Request]| {
+        matches!(started(me, folder).on_founded(founding_state(before))[0], Step::BeginAsNew(_))
+    };
+    let (of, other) = (|me| Folder::new(Key(me).folder()), FolderId([9; 32]));
+    assert!(is_new(1, of(1), &[]), "the administrator has named it");
+    assert!(!is_new(1, Folder::new(other), &[]), "its disk was lost");
+    assert!(!is_new(1, Folder { begun: 1, ..of(1) }, &[]), "its journal was lost");
+    assert!(!is_new(2, of(2), &[]), "nobody has named it");
+    assert!(is_new(2, of(2), &[reading(2, 5)]));
+    assert!(!is_new(3, of(3), &[reading(3, 5)]), "it is no member");
+
+    let after_loss = Reading::sign(membership().view().group(), (ReplicaId(2), other), 6, [0; 32], &Key(2));
+    let replayed = [request(Client::Replica(ReplicaId(2)), after_loss.encode()), reading(2, 5)];
+    assert!(is_new(2, Folder::new(other), &replayed), "an old reading does not bring back an old folder");
+}
+
+#[test]
+fn the_folder_notes_its_beginning_before_the_replica_starts_and_has_the_state_before_it_tells_of_the_change() {
+    let mut supervisor = started(1, Folder::new(Key(1).folder()));
+    let steps = supervisor.on_founded(founding_state(&[]));
+    let expected =
+        "BeginAsNew StoreFolder StoreFounding StoreLineage RemoveGroupsBefore RemoveFoundingsBefore Start Serve";
+    assert_eq!(names(&steps).join(" "), expected);
+    assert!(matches!(steps[1], Step::StoreFolder(Folder { begun: 1, .. })));
+    assert!(supervisor.on_founded(founding_state(&[])).is_empty());
+}
+
+#[test]
+fn an_old_replica_runs_until_the_change_is_widely_known_and_the_new_group_serves() {
+    let told = [(0, 0), (0, 1), (0, 2), (1, 1), (1, 4)];
+    for last in 0..told.len() {
+        let mut supervisor = started(1, Folder::new(Key(1).folder()));
+        drop(supervisor.on_founded(founding_state(&[])));
+        let mut hear = |(asked, member): (u64, u8)| {
+            names(&supervisor.on_status(asked, Key(member).public(), &status(asked, (asked == 0).then(second))))
+        };
+        assert!(told.iter().filter(|it| **it != told[last]).all(|it| hear(*it).is_empty()));
+        assert_eq!(hear(told[last]), ["Stop", "StoreLineage", "RemoveGroupsBefore"]);
+        assert_eq!(supervisor.inquiries(Some(std::time::Duration::ZERO)), []);
+    }
+}
+
+#[test]
+fn a_change_is_believed_from_f_plus_one_members_and_its_state_is_then_fetched_from_old_and_new_ones() {
+    let mut supervisor = started(1, Folder::new(Key(1).folder()));
+    assert_eq!((supervisor.inquiries(None).len(), supervisor.lacks_founding()), (4, false));
+    for member in [0, 0, 4] {
+        assert!(supervisor.on_status(0, Key(member).public(), &status(0, Some(second()))).is_empty());
+    }
+    assert_eq!(names(&supervisor.on_status(0, Key(3).public(), &status(0, Some(second()))))[0], "StoreLineage");
+    assert!(supervisor.lacks_founding());
+    assert_eq!(supervisor.helpers().iter().map(|helper| helper.id).collect::<Vec<_>>(), [0, 2, 3, 4]);
+}
+
+#[test]
+fn a_change_needs_every_member_that_joins_but_not_every_one_that_stays() {
+    let running = |members: &[u8]| members.iter().map(|it| (Key(*it).public(), Key(*it).folder())).collect::<Folders>();
+    assert!(can_begin(&membership(), &second(), &running(&[0, 1, 4])));
+    assert!(!can_begin(&membership(), &second(), &running(&[0, 1, 2])));
+    assert!(!can_begin(&membership(), &second(), &running(&[0, 4])));
+}
