@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
+use super::divergence::Divergence;
 use super::execution::{Execution, Job};
 use super::peers::Peers;
 use super::store::{Beginning, JOURNAL};
@@ -64,6 +65,7 @@ pub(super) struct Replica {
     pub(super) group: Arc<Group>,
     dir: PathBuf,
     faults: mpsc::Receiver<Fault>,
+    divergence: Divergence,
     links: Links,
 }
 
@@ -138,20 +140,26 @@ impl Replica {
             Ok(hosted)
         };
         let handle = replica::start_from_pieces(setup, Format::Plain, make).await.map_err(Error::node)?;
+        let (checkpoints, misbehaviour) = (handle.checkpoints, handle.misbehaviour);
+        let checkpoint_interval = membership.limits().checkpoint_interval;
+        let divergence = Divergence { me, checkpoint_interval, checkpoints, misbehaviour };
         let (membership, accepted) = (membership.clone(), hosted.accepted);
         let group = Arc::new(Group { membership, keyring, inbox: handle.inbox, status: handle.status, accepted });
-        Ok(Self { group, dir, faults, links })
+        Ok(Self { group, dir, faults, divergence, links })
     }
 
     /// Waits until it cannot go on.
     pub(super) async fn failed(&mut self) -> Error {
-        self.faults.recv().await.map_or_else(|| Error::node("the replica has ended"), Error::node)
+        tokio::select! {
+            fault = self.faults.recv() => fault.map_or_else(|| Error::node("the replica has ended"), Error::node),
+            error = self.divergence.found() => error,
+        }
     }
 
     /// Ends its tasks, and waits until they have released its folder.
     pub(super) async fn stop(self) {
-        let Self { group, dir, links, .. } = self;
-        drop((group, links));
+        let Self { group, dir, divergence, links, .. } = self;
+        drop((group, divergence, links));
         wait_until_released(&dir).await;
     }
 }

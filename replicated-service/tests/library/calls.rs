@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
 use replicated_service::{
-    BoxFuture, Bytes, Caller, Client, ClientConfig, Direct, Error, Failure, FaultModel, Node, OPERATION_BYTES_MAX,
-    PublicKey, SecretKey, WrittenSettings,
+    At, BadState, BoxFuture, Bytes, Caller, Client, ClientConfig, Direct, Error, Failure, FaultModel, Node,
+    OPERATION_BYTES_MAX, PublicKey, SecretKey, Service, State, WrittenSettings,
 };
 
-use crate::world::{Log, World, number, until};
+use crate::world::{Log, PATIENCE, World, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operations_under_way_together_are_executed_once_and_in_order_and_survive_every_restart() {
@@ -104,6 +104,39 @@ async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node(
     tokio::select! {
         result = client.invoke("panic") => panic!("{result:?}"),
         failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
+    }
+}
+
+#[tokio::test]
+async fn a_member_whose_snapshot_differs_stops_and_says_what_to_do() {
+    let mut world = World::of(4, |membership| membership.checkpoint_interval(4)).await;
+    world.stop(4).await;
+    std::fs::remove_dir_all(world.group.data_dir(4)).unwrap();
+    let node = Node::start(world.group.node(4).unwrap(), Stubborn).await.unwrap();
+    let failure = tokio::time::timeout(PATIENCE, node.failed()).await.unwrap().to_string();
+    assert!(failure.contains("differs from the quorum's") && failure.contains("empty its folder"), "{failure}");
+    assert_eq!(world.client().await.invoke("x").await.unwrap(), "1");
+    world.end().await;
+}
+
+/// Its snapshot is not that of the others, even after it has restored theirs.
+struct Stubborn;
+
+impl Service for Stubborn {
+    fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
+        operation
+    }
+
+    fn query(&self, operation: Bytes) -> Bytes {
+        operation
+    }
+
+    fn snapshot(&self) -> State {
+        b"other".to_vec().into()
+    }
+
+    fn restore(&mut self, _: State) -> Result<(), BadState> {
+        Ok(())
     }
 }
 
