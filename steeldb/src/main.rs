@@ -1,8 +1,10 @@
-//! The program: it makes a group, runs a replica, or runs a proxy.
+//! The program: it makes a group or changes its members, runs a replica, or runs a proxy.
+
+mod members;
 
 use std::fs;
 use std::io::IsTerminal;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -47,6 +49,27 @@ enum Command {
         folder: PathBuf,
         /// Its number, from 1.
         member: u32,
+        /// Listens here, not at its address in the membership. A replica that is yet to be added needs this.
+        #[arg(long, value_name = "IP:PORT")]
+        listen: Option<SocketAddr>,
+    },
+    /// Prints the public key of a member, and first makes its key if the folder has none.
+    Key {
+        /// The folder of the group.
+        folder: PathBuf,
+        /// Its number, from 1.
+        member: u32,
+    },
+    /// Adds, removes or replaces replicas of a running group, prints its members, and updates the folder's list of them.
+    Members {
+        /// The folder of the group.
+        folder: PathBuf,
+        /// A new replica, which runs already. KEY is what `steeldb key` prints.
+        #[arg(long, value_name = "MEMBER,HOST:PORT,KEY")]
+        add: Vec<members::Newcomer>,
+        /// A replica that leaves. If it runs, stop it only afterwards.
+        #[arg(long, value_name = "MEMBER")]
+        remove: Vec<u32>,
     },
     /// Serves applications in PostgreSQL's protocol, without a password.
     Proxy {
@@ -72,7 +95,9 @@ async fn main() -> ExitCode {
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     let result = match Command::parse() {
         Command::Init { folder, replicas, checkpoint_interval } => init(&folder, replicas, checkpoint_interval),
-        Command::Replica { folder, member } => replica(&folder, member).await,
+        Command::Replica { folder, member, listen } => replica(&folder, member, listen).await,
+        Command::Key { folder, member } => members::key(&folder, member),
+        Command::Members { folder, add, remove } => members::change(&folder, &add, &remove).await,
         Command::Proxy { folder, port, socket, patience } => {
             proxy(&folder, port, socket, Duration::from_secs(patience)).await
         }
@@ -92,9 +117,12 @@ fn init(folder: &Path, replicas: u32, checkpoint_interval: u64) -> Result<()> {
     Ok(())
 }
 
-async fn replica(folder: &Path, member: u32) -> Result<()> {
+async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>) -> Result<()> {
     let group = LocalGroup::open(folder)?;
-    let (config, stopped) = (group.node(member)?, stop_signal()?);
+    let (mut config, stopped) = (group.node(member)?, stop_signal()?);
+    if let Some(address) = listen {
+        config = config.listen(address);
+    }
     let replica = Replica::new(member, Server::start(&folder.join(format!("postgres-{member}"))).await?)?;
     let node = Node::start(config.direct(replica.master()), replica).await?;
     tracing::info!("member {member} is ready");

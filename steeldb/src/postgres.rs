@@ -7,7 +7,8 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 pub use connection::{Connection, Role};
@@ -37,14 +38,19 @@ log_min_error_statement = panic
 log_checkpoints = off
 ";
 
-/// A running PostgreSQL. It stops when this is dropped.
+/// How long the PostgreSQL of a replica that was killed may take to stop.
+const STOP_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A running PostgreSQL. It stops when this is dropped, or the process is killed.
 pub struct Server {
     folder: PathBuf,
     programs: PathBuf,
     /// Who runs it, if we are root, which PostgreSQL refuses.
     user: Option<User>,
     /// Keeps a second replica from deleting the cluster of a running one.
-    _lock: File,
+    lock: File,
+    /// A shell that stops the server when its input ends, which it does with this process.
+    watcher: Option<Child>,
 }
 
 impl Server {
@@ -68,8 +74,12 @@ impl Server {
         let user = user.transpose()?;
         fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let lock = File::open(&folder)?;
-        lock.try_lock().with_context(|| format!("another replica uses {}; stop it first", folder.display()))?;
-        let server = Self { folder, programs, user, _lock: lock };
+        let deadline = Instant::now() + STOP_TIME_MAX;
+        while lock.try_lock().is_err() {
+            ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        let mut server = Self { folder, programs, user, lock, watcher: None };
         let (folder, data) = (&server.folder, server.folder.join("data"));
         ensure!(server.socket().as_os_str().len() < 104, "{} is too long for a socket: move it", folder.display());
         server.stop();
@@ -90,20 +100,35 @@ impl Server {
             format!("{SETTINGS}max_connections = {connections}\nunix_socket_directories = '\"{sockets}\"'\n");
         fs::write(data.join("postgresql.auto.conf"), settings)?;
         let log = folder.join("log").display().to_string();
+        server.watcher = Some(server.watch().context("cannot run /bin/sh")?);
         server.call("pg_ctl", &["start", "--wait", "--log", &log]).with_context(|| format!("see {log}"))?;
         Ok(server)
     }
 
-    fn call(&self, program: &str, arguments: &[&str]) -> Result<()> {
-        let mut command = Command::new(self.programs.join(program));
-        command.args(arguments).env_clear().env("PGDATA", self.folder.join("data"));
-        command.current_dir("/").stdin(Stdio::null());
-        let mut hint = String::new();
+    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start.
+    fn watch(&self) -> std::io::Result<Child> {
+        let mut command = self.command(Path::new("/bin/sh"));
+        command.args(["-c", r#"read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
+        command.arg(self.programs.join("pg_ctl")).process_group(0);
+        command.stdin(Stdio::piped()).stdout(self.lock.try_clone()?).stderr(Stdio::null()).spawn()
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.env_clear().env("PGDATA", self.folder.join("data")).current_dir("/");
         if let Some(user) = &self.user {
             command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
-            hint = format!(" (as the user {}, who must be able to reach {})", user.name, self.folder.display());
         }
-        let output = command.output().with_context(|| format!("cannot run {program}{hint}"))?;
+        command
+    }
+
+    fn call(&self, program: &str, arguments: &[&str]) -> Result<()> {
+        let hint = |user: &User| {
+            format!(" (as the user {}, who must be able to reach {})", user.name, self.folder.display())
+        };
+        let hint = self.user.as_ref().map(hint).unwrap_or_default();
+        let output = self.command(&self.programs.join(program)).args(arguments).stdin(Stdio::null()).output();
+        let output = output.with_context(|| format!("cannot run {program}{hint}"))?;
         ensure!(output.status.success(), "{program} failed{hint}: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
     }
@@ -121,6 +146,9 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop();
+        if let Some(mut watcher) = self.watcher.take() {
+            let _ = watcher.kill().and_then(|()| watcher.wait());
+        }
     }
 }
 
