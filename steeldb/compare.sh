@@ -76,17 +76,19 @@ for member in 1 2 3 4; do
     (enter "replica$member" && RUST_LOG=error,steeldb=info exec "$steeldb" replica "$work/group" "$member") &
     started+=($!)
 done
-mkdir "$work/steeldb"
-(enter proxy && RUST_LOG=error,steeldb=info exec "$steeldb" proxy "$work/group" --socket "$work/steeldb") &
-started+=($!)
-for _ in {1..120}; do
-    if tool steeldb "'$programs/psql' -Xqc 'SELECT 1'" >/dev/null 2>&1; then break; fi
-    sleep 0.5
+for masters in one all; do
+    mkdir "$work/$masters"
+    (enter proxy && RUST_LOG=error,steeldb=info exec "$steeldb" proxy "$work/group" --socket "$work/$masters" --masters "$masters") &
+    started+=($!)
+    for _ in {1..120}; do
+        if tool "$masters" "'$programs/psql' -Xqc 'SELECT 1'" >/dev/null 2>&1; then break; fi
+        sleep 0.5
+    done
 done
 
 tool lone "$prepare" >&2 &
 preparing=$!
-tool steeldb "$prepare" >&2
+tool one "$prepare" >&2
 wait "$preparing"
 settle
 # No database is left to vacuum its new tables in the middle of a run.
@@ -96,12 +98,12 @@ for socket in "$work"/group/postgres-*; do
 done
 
 # A first run is not counted: it opens connections, fills caches, and has the first checkpoint write all tables.
-for system in lone steeldb; do tool "$system" "$run" >/dev/null; done
+for system in lone one all; do tool "$system" "$run" >/dev/null; done
 settle
 
 declare -A before
 for quota in none "$@"; do
-    for system in lone steeldb; do
+    for system in lone one all; do
         limit "$quota"
         for role in "${roles[@]}"; do before[$role]=$(used_us "$role"); done
         begun=$EPOCHREALTIME
@@ -109,8 +111,8 @@ for quota in none "$@"; do
         ended=$EPOCHREALTIME
         if [ "$system" = lone ]; then shown=(lone tool); else shown=("${roles[@]:1}") && settle; fi
         rate=$(awk "BEGIN { printf \"%.1f\", $count / ($ended - $begun) }")
-        [ "$system" = steeldb ] || lone_rate=$rate
-        printf 'quota %-4s %-7s %7s/s, ratio %s; ms of processor each:' "$quota" "$system" "$rate" \
+        [ "$system" != lone ] || lone_rate=$rate
+        printf 'quota %-4s %-4s %7s/s, ratio %s; ms of processor each:' "$quota" "$system" "$rate" \
             "$(awk "BEGIN { printf \"%.2f\", $rate / $lone_rate }")"
         for role in "${shown[@]}"; do
             awk "BEGIN { printf \" $role %.2f\", ($(used_us "$role") - ${before[$role]}) / 1000 / $count }"

@@ -14,5 +14,5 @@ mod sql;
 mod wire;
 
 pub use postgres::{Server, programs};
-pub use proxy::Proxy;
+pub use proxy::{Masters, Proxy};
 pub use replica::{Master, Replica};

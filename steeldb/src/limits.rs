@@ -6,6 +6,9 @@ use std::time::Duration;
 pub const OPEN_MAX: usize = 128;
 pub const OPEN_PER_CLIENT_MAX: usize = 64;
 
+/// The spare transactions that one operation opens.
+pub const SPARES: usize = 4;
+
 /// The age, in agreed time, at which a transaction is aborted.
 pub const AGE_MAX_MS: u64 = 120_000;
 

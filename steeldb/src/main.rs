@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use replicated_service::{Client, LocalGroup, Node};
-use steeldb::{Proxy, Replica, Server};
+use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -84,6 +84,9 @@ enum Command {
         /// How long a master may be silent before it is replaced.
         #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=60))]
         patience: u64,
+        /// Which replicas run statements. `all` is faster if this proxy does nearly all writes and they are near it.
+        #[arg(long, value_enum, default_value_t = Masters::One)]
+        masters: Masters,
     },
 }
 
@@ -98,8 +101,8 @@ async fn main() -> ExitCode {
         Command::Replica { folder, member, listen } => replica(&folder, member, listen).await,
         Command::Key { folder, member } => members::key(&folder, member),
         Command::Members { folder, add, remove } => members::change(&folder, &add, &remove).await,
-        Command::Proxy { folder, port, socket, patience } => {
-            proxy(&folder, port, socket, Duration::from_secs(patience)).await
+        Command::Proxy { folder, port, socket, patience, masters } => {
+            proxy(&folder, port, socket, Duration::from_secs(patience), masters).await
         }
     };
     result.map_or_else(
@@ -123,7 +126,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>) -> Resu
     if let Some(address) = listen {
         config = config.listen(address);
     }
-    let replica = Replica::new(member, Server::start(&folder.join(format!("postgres-{member}"))).await?)?;
+    let replica = Replica::new(Server::start(&folder.join(format!("postgres-{member}"))).await?)?;
     let node = Node::start(config.direct(replica.master()), replica).await?;
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
@@ -134,10 +137,10 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>) -> Resu
     result
 }
 
-async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Duration) -> Result<()> {
+async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Duration, masters: Masters) -> Result<()> {
     let stopped = stop_signal()?;
     let client = Client::connect(LocalGroup::open(folder)?.client()?.timeout(TIMEOUT)).await?;
-    let proxy = Proxy::start(client, patience).await;
+    let proxy = Proxy::start(client, patience, masters).await;
     let Some(sockets) = sockets else {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;
@@ -181,7 +184,7 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     }
     // The aborts of open transactions get a moment to leave, or their locks would stay until they are too old.
     connections.shutdown().await;
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    tokio::time::sleep(Duration::from_millis(400)).await;
     Ok(())
 }
 

@@ -47,7 +47,8 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
     let group = LocalGroup::open(folder)?;
     let connecting = Client::connect(group.client()?.timeout(CHANGE_TIME_MAX));
     let client = tokio::time::timeout(CONNECT_TIME_MAX, connecting).await;
-    let client = client.context("no quorum of the members serves; start them, or copy the newest membership.toml")??;
+    let client =
+        client.context("no quorum of the members serves; start them, or copy the newest membership.toml")??;
     let mut membership = client.membership();
     if !added.is_empty() || !removed.is_empty() {
         membership = next(&membership, added, removed)?;

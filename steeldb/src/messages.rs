@@ -13,6 +13,9 @@ pub struct Operation {
     /// Transactions to end first, unchecked and without effect.
     #[prost(uint64, repeated, tag = "3")]
     pub aborted: Vec<u64>,
+    /// Whether to open a few transactions afterwards, for BEGINs that are yet to come.
+    #[prost(bool, tag = "5")]
+    pub wants_spares: bool,
 }
 
 /// The kinds of [`Operation`].
@@ -32,7 +35,7 @@ pub enum Action {
 impl Action {
     /// The bytes to invoke.
     pub fn into_operation(self) -> Bytes {
-        Operation { action: Some(self), aborted: Vec::new() }.encode_to_vec().into()
+        Operation { action: Some(self), ..Operation::default() }.encode_to_vec().into()
     }
 }
 
@@ -65,11 +68,28 @@ pub struct Outcome {
     /// After a BEGIN: the number of the transaction.
     #[prost(uint64, tag = "3")]
     pub transaction: u64,
-    /// After a BEGIN: the member that runs its statements.
+    /// The member that is master afterwards.
     #[prost(uint32, tag = "4")]
     pub master: u32,
-    /// After a BEGIN: how often the master has been replaced.
+    /// How often the master has been replaced.
     #[prost(uint64, tag = "5")]
+    pub term: u64,
+    /// How many transactions have written.
+    #[prost(uint64, tag = "6")]
+    pub commits: u64,
+    /// The spare transactions that were opened.
+    #[prost(uint64, repeated, tag = "7")]
+    pub spares: Vec<u64>,
+}
+
+/// The query whether a spare transaction is as good as one that begins now. Its result is a `bool`.
+#[derive(Clone, PartialEq, Message)]
+pub struct IsFresh {
+    /// From the [`Outcome`] that opened it.
+    #[prost(uint64, tag = "1")]
+    pub transaction: u64,
+    /// From the same.
+    #[prost(uint64, tag = "2")]
     pub term: u64,
 }
 
@@ -105,6 +125,9 @@ pub struct Question {
     /// The next statement.
     #[prost(message, optional, tag = "2")]
     pub step: Option<Step>,
+    /// The master first waits until it has seen this many transactions write.
+    #[prost(uint64, tag = "3")]
+    pub commits: u64,
 }
 
 /// One statement with all that it needs: no prepared statement or setting outlives it at a replica.
@@ -128,6 +151,11 @@ impl Step {
     /// Runs a statement without parameters.
     pub fn run(sql: &str) -> Self {
         Self { sql: sql.to_owned(), ..Self::default() }
+    }
+
+    /// Whether it is run, and has no parameters.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.mode() == Mode::Run && self.types.is_empty() && self.binding.is_empty()
     }
 }
 
@@ -204,7 +232,7 @@ impl Failure {
 
     /// Whether it comes of the master's timing or resources, so that no other replica could confirm it.
     pub(crate) fn is_circumstantial(&self) -> bool {
-        ["08", "40", "53", "57", "58"].iter().any(|class| self.code.starts_with(class))
+        ["40", "53", "57", "58"].iter().any(|class| self.code.starts_with(class))
     }
 }
 

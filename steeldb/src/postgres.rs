@@ -123,9 +123,8 @@ impl Server {
     }
 
     fn call(&self, program: &str, arguments: &[&str]) -> Result<()> {
-        let hint = |user: &User| {
-            format!(" (as the user {}, who must be able to reach {})", user.name, self.folder.display())
-        };
+        let hint =
+            |user: &User| format!(" (as the user {}, who must be able to reach {})", user.name, self.folder.display());
         let hint = self.user.as_ref().map(hint).unwrap_or_default();
         let output = self.command(&self.programs.join(program)).args(arguments).stdin(Stdio::null()).output();
         let output = output.with_context(|| format!("cannot run {program}{hint}"))?;

@@ -1,7 +1,10 @@
 //! The proxy: to an application it is a PostgreSQL server, and to the replicas a client. Only the application trusts it.
 
 mod block;
+mod claims;
 mod local;
+mod masters;
+mod order;
 mod session;
 mod transaction;
 
@@ -10,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+pub use masters::Masters;
 use replicated_service::Client;
 use session::{Session, put_failure};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -33,7 +37,7 @@ impl Proxy {
     ///
     /// It replaces a master that is silent for longer than the patience. It first waits as long for all members to serve,
     /// so that no master is replaced for starting last.
-    pub async fn start(client: Client, patience: Duration) -> Self {
+    pub async fn start(client: Client, patience: Duration, masters: Masters) -> Self {
         let all_serve = async {
             for member in client.membership().members() {
                 while client.ask(member.id, Bytes::new()).await.is_err() {
@@ -42,7 +46,7 @@ impl Proxy {
             }
         };
         let _ = tokio::time::timeout(patience, all_serve).await;
-        Self(Arc::new(Group::new(client, patience)))
+        Self(Arc::new(Group::new(client, patience, masters)))
     }
 
     /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.

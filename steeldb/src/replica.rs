@@ -18,12 +18,12 @@ use history::{Committed, History, Record};
 pub use master::Master;
 use master::Remains;
 use prost::Message;
-use register::{Open, Register, owner};
+use register::{Open, Owner, Register, owner};
 use replicated_service::{At, BadState, Service, State};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::limits::{HISTORY_BYTES_MAX, LOG_BYTES_MIN, SCRIPT_BYTES_MAX};
-use crate::messages::{Action, Failure, Finish, Mode, Operation, Outcome, Step, Verdict};
+use crate::limits::{HISTORY_BYTES_MAX, LOG_BYTES_MIN, SCRIPT_BYTES_MAX, SPARES};
+use crate::messages::{Action, Failure, Finish, IsFresh, Mode, Operation, Outcome, Step, Verdict};
 use crate::postgres::Server;
 use crate::sql::{self, Kind, Statement};
 
@@ -31,7 +31,6 @@ const DATABASE: &str = "steeldb";
 
 /// The service of one member. It panics, which stops its node, if its PostgreSQL fails.
 pub struct Replica {
-    member: u32,
     master: Master,
     /// Absent until the first `restore`.
     engine: Option<Engine>,
@@ -41,10 +40,10 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// The service of this member, on a server that nothing else uses.
-    pub fn new(member: u32, server: Server) -> Result<Self> {
+    /// The service, on a server that nothing else uses.
+    pub fn new(server: Server) -> Result<Self> {
         let runtime = Some(Builder::new_current_thread().enable_all().build()?);
-        Ok(Self { member, master: Master::new(server.socket()), engine: None, runtime, server })
+        Ok(Self { master: Master::new(server.socket()), engine: None, runtime, server })
     }
 
     /// The handler that the same node needs.
@@ -64,8 +63,9 @@ impl Service for Replica {
         }
     }
 
-    fn query(&self, _: Bytes) -> Bytes {
-        Outcome::failed("0A000").encode_to_vec().into()
+    fn query(&self, query: Bytes) -> Bytes {
+        let asked = self.engine.as_ref().zip(IsFresh::decode(query).ok());
+        asked.is_some_and(|(engine, query)| engine.register.is_fresh(query)).encode_to_vec().into()
     }
 
     fn snapshot(&self) -> State {
@@ -102,7 +102,6 @@ struct Header {
 }
 
 struct Engine {
-    member: u32,
     master: Master,
     database: Database,
     register: Register,
@@ -118,7 +117,7 @@ impl Engine {
         for transaction in self.register.expired(now_ms) {
             self.close(transaction).await?;
         }
-        let Ok(Operation { action, aborted }) = Operation::decode(operation) else {
+        let Ok(Operation { action, aborted, wants_spares }) = Operation::decode(operation) else {
             return Ok(Outcome::failed("08P01"));
         };
         let owner = owner(at.client(), at.caller());
@@ -127,21 +126,32 @@ impl Engine {
                 self.close(transaction).await?;
             }
         }
-        match action {
-            Some(Action::Begin(())) => self.begin(at, now_ms).await,
-            Some(Action::Finish(finish)) => match self.register.owned(finish.transaction, &owner) {
-                Some(open) => self.finish(open.clone(), finish).await,
-                None => Ok(Outcome::of(Verdict::Conflict)),
+        let mut outcome = match action {
+            Some(Action::Begin(())) => match self.begin(Register::begin, &owner, now_ms).await? {
+                Some(transaction) => Outcome { transaction, ..Outcome::of(Verdict::Done) },
+                None => Outcome::failed("53300"),
             },
-            Some(Action::Depose(term)) => {
-                if !self.register.depose(term, at.client().to_string(), now_ms) {
-                    return Ok(Outcome::of(Verdict::Conflict));
-                }
-                tracing::warn!("member {} is master now, at the request of {}", self.master_at(at), at.client());
-                Ok(Outcome::of(Verdict::Done))
-            }
-            None => Ok(Outcome::of(Verdict::Done)),
+            Some(Action::Finish(finish)) => match self.register.owned(finish.transaction, &owner) {
+                Some(open) => self.finish(open.clone(), finish).await?,
+                None => Outcome::of(Verdict::Conflict),
+            },
+            Some(Action::Depose(term)) => Outcome::of(self.depose(term, at, now_ms)),
+            None => Outcome::of(Verdict::Done),
+        };
+        for _ in 0..if wants_spares { SPARES } else { 0 } {
+            outcome.spares.extend(self.begin(Register::begin_spare, &owner, now_ms).await?);
         }
+        self.master.announce(self.register.begun, self.register.commits);
+        self.database.settle().await?;
+        Ok(Outcome { master: self.master_at(at), term: self.register.term, commits: self.register.commits, ..outcome })
+    }
+
+    fn depose(&mut self, term: u64, at: &At<'_>, now_ms: u64) -> Verdict {
+        if !self.register.depose(term, at.client().to_string(), now_ms) {
+            return Verdict::Conflict;
+        }
+        tracing::warn!("member {} is master now, at the request of {}", self.master_at(at), at.client());
+        Verdict::Done
     }
 
     fn master_at(&self, at: &At<'_>) -> u32 {
@@ -149,16 +159,18 @@ impl Engine {
         members[(self.register.term % members.len() as u64) as usize].id
     }
 
-    async fn begin(&mut self, at: &At<'_>, time_ms: u64) -> Result<Outcome> {
-        let (master, snapshot) = (self.master_at(at), self.register.commits);
-        let open = Open { owner: owner(at.client(), at.caller()), snapshot, time_ms, master };
-        let Some(transaction) = self.register.begin(open.clone()) else { return Ok(Outcome::failed("53300")) };
-        let snapshot_name = self.database.hold(snapshot).await?;
-        if master == self.member {
-            self.master.admit(transaction, open, snapshot_name);
-        }
-        self.master.announce(transaction);
-        Ok(Outcome { transaction, master, term: self.register.term, ..Outcome::of(Verdict::Done) })
+    /// Every replica is ready to run its statements: no verdict depends on which one the client asks.
+    async fn begin(
+        &mut self,
+        enter: fn(&mut Register, Open) -> Option<u64>,
+        owner: &Owner,
+        time_ms: u64,
+    ) -> Result<Option<u64>> {
+        let open = Open { owner: owner.clone(), snapshot: self.register.commits, time_ms };
+        let Some(transaction) = enter(&mut self.register, open.clone()) else { return Ok(None) };
+        let snapshot_name = self.database.hold(open.snapshot).await?;
+        self.master.admit(transaction, open, snapshot_name);
+        Ok(Some(transaction))
     }
 
     async fn finish(&mut self, open: Open, finish: Finish) -> Result<Outcome> {
@@ -166,7 +178,8 @@ impl Engine {
             Ok(script) => script,
             Err(failure) => return self.close(finish.transaction).await.map(|()| Outcome::failed(&failure.code)),
         };
-        let is_kept = finish.commit && script.iter().any(|(_, statement)| statement.kind.writes());
+        let run = || script.iter().filter(|(step, _)| step.mode() == Mode::Run).map(|(_, statement)| statement.kind);
+        let is_kept = finish.commit && run().any(Kind::writes);
         let outcome = if self.is_adopted(&finish, is_kept).await? {
             Outcome::of(Verdict::Done)
         } else {
@@ -178,7 +191,7 @@ impl Engine {
         }
         self.register.commits += 1;
         self.schema.extend(schema_change(&script, open.time_ms));
-        if script.iter().any(|(_, statement)| matches!(statement.kind, Kind::Schema | Kind::Maintenance)) {
+        if run().any(|kind| matches!(kind, Kind::Schema | Kind::Maintenance)) {
             self.close_all().await?;
         }
         let committed = Committed { snapshot: open.snapshot, time_ms: open.time_ms, script: finish.script };
@@ -297,12 +310,13 @@ impl Engine {
         if readers.contains_key(&commits) {
             database.hold(commits).await?;
         }
+        database.settle().await?;
         if base_bytes > 0 {
             tracing::info!("the database is rebuilt from a base and {logged} transactions");
         }
         // The open transactions are not admitted: this replica has lost what it ran of them.
-        master.announce(register.begun);
-        Ok(Self { member: replica.member, master, database, register, history, base_bytes, schema })
+        master.announce(register.begun, register.commits);
+        Ok(Self { master, database, register, history, base_bytes, schema })
     }
 }
 

@@ -3,10 +3,12 @@
 //! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words say
 //! what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup.sql` refuses in the database.
 
+mod target;
 mod tokens;
 
 use std::borrow::Cow;
 
+pub use target::target;
 pub use tokens::{Class, Token, Tokens};
 
 use crate::messages::{Failure, RowOrder};
@@ -124,6 +126,14 @@ fn kind(sql: &str) -> Result<Kind, Failure> {
     }
 }
 
+/// Whether the text plainly has no semicolon and leaves no string, name or comment open, so that others may follow it.
+pub fn is_self_contained(sql: &str) -> bool {
+    !sql.bytes().any(|byte| matches!(byte, b';' | b'$' | b'"' | b'\\'))
+        && !sql.contains("--")
+        && !sql.contains("/*")
+        && sql.bytes().filter(|byte| *byte == b'\'').count() % 2 == 0
+}
+
 /// The first tokens, in lower case.
 pub fn first_words(sql: &str, count: usize) -> Vec<String> {
     Tokens::new(sql).take(count).map(|token| token.text.to_ascii_lowercase()).collect()
@@ -131,6 +141,9 @@ pub fn first_words(sql: &str, count: usize) -> Vec<String> {
 
 /// The statements in the text of a simple query, without the empty ones.
 pub fn split(sql: &str) -> Vec<&str> {
+    if !sql.contains(';') {
+        return Tokens::new(sql).take(1).map(|first| &sql[first.start..]).collect();
+    }
     let (mut statements, mut start) = (Vec::new(), None);
     for token in Tokens::new(sql) {
         if token.text != ";" {
@@ -159,6 +172,14 @@ mod tests {
         ] {
             assert_eq!(split(&format!(";{one}; commit;")), [one, "commit"]);
         }
+    }
+
+    #[test]
+    fn no_text_that_could_swallow_the_next_one_is_self_contained() {
+        for open in ["'", "'a''", "e'\\'", "\"", "$$", "-- a", "/* a", "1; commit", "\"'\" '"] {
+            assert!(!is_self_contained(&format!("select {open}")), "{open}");
+        }
+        assert!(is_self_contained("select 'it''s', 1 - -1"));
     }
 
     #[test]

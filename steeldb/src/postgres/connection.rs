@@ -70,8 +70,30 @@ impl Connection {
 
     /// Queues the start of a transaction, on an exported snapshot if one is named.
     pub fn queue_begin(&mut self, snapshot: Option<&str>, time_ms: u64) {
-        let import = snapshot.map(|name| format!("SET TRANSACTION SNAPSHOT '{name}';")).unwrap_or_default();
-        self.queue_query(&format!("BEGIN; {import} SET LOCAL steeldb.now_ms = '{time_ms}'"));
+        self.queue_query(&begin(snapshot, time_ms).join(";"));
+    }
+
+    /// Runs the start of a transaction and self-contained texts as one query, which costs PostgreSQL least.
+    ///
+    /// Gives an error instead of the further answers. One of syntax comes first, whichever statement has it.
+    pub async fn run_joined(
+        &mut self,
+        (snapshot, time_ms): (Option<&str>, u64),
+        texts: &[&str],
+        mut on_answer: impl FnMut(usize, &Answer),
+    ) -> Result<Option<Failure>> {
+        let begin = begin(snapshot, time_ms);
+        self.queue_query(&[begin.join(";"), texts.join(";")].join(";"));
+        for at in 0..begin.len() + texts.len() {
+            let answer = self.answer(Mode::Run).await?;
+            if answer.failure.is_some() {
+                // After an answer that is too long, the others follow, with any error among them.
+                while self.next().await?.kind != b'Z' {}
+                return Ok(answer.failure);
+            }
+            at.checked_sub(begin.len()).into_iter().for_each(|at| on_answer(at, &answer));
+        }
+        self.ready().await.map(|_| None)
     }
 
     /// Queues a step, with the text that `sql::inspect` made of it.
@@ -91,7 +113,7 @@ impl Connection {
 
     /// Queues a step and a Sync. A simple query costs PostgreSQL less, and without a semicolon it is one statement too.
     pub fn queue_single(&mut self, step: &Step, sql: &str) {
-        if step.mode() == Mode::Run && step.types.is_empty() && step.binding.is_empty() && !sql.contains([';', '$']) {
+        if step.is_plain() && !sql.contains([';', '$']) {
             return self.queue_query(sql);
         }
         self.queue_step(step, sql);
@@ -183,6 +205,11 @@ impl Connection {
             ensure!(count.context("the connection to PostgreSQL broke")? > 0, "PostgreSQL closed the connection");
         }
     }
+}
+
+fn begin(snapshot: Option<&str>, time_ms: u64) -> Vec<String> {
+    let import = snapshot.map(|name| format!("SET TRANSACTION SNAPSHOT '{name}'"));
+    ["BEGIN".to_owned()].into_iter().chain(import).chain([format!("SET LOCAL steeldb.now_ms = '{time_ms}'")]).collect()
 }
 
 /// The error in an ErrorResponse, unless it ends the connection.

@@ -50,6 +50,10 @@ impl Block {
         !self.is_explicit && self.transaction.is_none()
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     pub fn fail(&mut self) {
         self.has_failed = true;
     }
@@ -97,12 +101,11 @@ impl Block {
         if self.has_failed && is_run && !is_recovery {
             return Err(aborted());
         }
-        let mut transaction = match self.transaction.take() {
-            Some(transaction) => transaction,
-            None => Transaction::begin(self.group.clone()).await?,
+        let (mut transaction, mut answer) = match self.transaction.take() {
+            Some(mut transaction) => transaction.run(step, order).await.map(|answer| (transaction, answer))?,
+            None => Transaction::begin(&self.group, step, order).await?,
         };
-        transaction.has_written |= kind.writes();
-        let mut answer = transaction.run(step, order).await?;
+        transaction.has_written |= is_run && kind.writes();
         self.transaction = Some(transaction);
         if let Some(mut failure) = answer.failure.take() {
             if failure.message.starts_with("permission denied for function") {
@@ -132,6 +135,6 @@ impl Block {
     }
 }
 
-fn aborted() -> Failure {
+pub fn aborted() -> Failure {
     Failure::new("25P02", "current transaction is aborted, commands ignored until end of transaction block")
 }

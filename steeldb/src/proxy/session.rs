@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
 
-use super::block::Block;
+use super::block::{self, Block};
 use super::local::{self, Local};
 use super::transaction::Group;
 use crate::messages::{Answer, Failure, Mode, Step};
@@ -188,6 +188,7 @@ impl Session {
         self.check_portals()?;
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let answer = match portal.answer.take() {
+            Some(_) if self.block.has_failed() => return Err(block::aborted()),
             Some(answer) => answer,
             None => self.run(std::mem::take(&mut portal.step)).await?,
         };
@@ -214,6 +215,10 @@ impl Session {
             return Ok(Answer::default());
         }
         self.is_repeatable = false;
+        // Their rows must not pass for answers of the next transaction, whose COMMIT would not check them.
+        if matches!(local, Local::Commit | Local::Rollback) {
+            self.portals.clear();
+        }
         let tag = self.block.run_local(&local).await?;
         if let Local::Deallocate(name) = local {
             let is_kept = |other: &String| name.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case(other));

@@ -1,6 +1,6 @@
 //! The client's part of the protocol: an ordered BEGIN, statements to the master, an ordered end.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -8,48 +8,38 @@ use prost::Message;
 use replicated_service::Client;
 use tokio::time::{sleep, timeout};
 
+use super::claims::{Claimant, Claims};
+use super::masters::{Masters, Records};
+use super::order::{ABORT_DELAY, Begun, LINGER, Order};
 use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
-use crate::messages::{
-    Action, Answer, Failure, Finish, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
-};
-
-/// No replica can confirm a conflict at the master. So a master is replaced when this many transactions fail in a row,
-/// for longer than the patience, with no write committed between them.
-const FAILURES_MAX: u32 = 20;
-
-/// An abort waits this long for another operation to travel with, such as the BEGIN of the next attempt.
-const ABORT_DELAY: Duration = Duration::from_millis(20);
+use crate::messages::{Action, Answer, Failure, Finish, Mode, Question, RowOrder, Step, Transcript, Verdict};
+use crate::sql;
 
 const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The replicas, as all connections of a proxy share them.
 pub struct Group {
-    client: Client,
+    order: Order,
     /// How long a master may be silent, or behind the BEGIN that it is asked about.
     patience: Duration,
-    /// The count of such failures, and when the first was.
-    failures: Mutex<Option<(u32, Instant)>>,
-    /// Dropped transactions that the replicas have not been told of.
-    aborted: Mutex<Vec<u64>>,
+    masters: Masters,
+    records: Mutex<Records>,
+    claims: Claims,
 }
 
 impl Group {
-    pub fn new(client: Client, patience: Duration) -> Self {
-        Self { client, patience, failures: Mutex::default(), aborted: Mutex::default() }
+    pub fn new(client: Client, patience: Duration, masters: Masters) -> Self {
+        Self { order: Order::new(client), patience, masters, records: Mutex::default(), claims: Claims::default() }
     }
 
-    async fn order(&self, action: impl Into<Option<Action>>) -> Result<Outcome, String> {
-        let aborted = std::mem::take(&mut *self.aborted.lock().unwrap_or_else(PoisonError::into_inner));
-        let operation = Operation { action: action.into(), aborted }.encode_to_vec();
-        let result = self.client.invoke(operation).await.map_err(|error| error.to_string())?;
-        Outcome::decode(result).map_err(|_| "the group is not a steeldb".to_owned())
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a failure, and says whether they are too many.
-    fn is_starving(&self) -> bool {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.get_or_insert((0, Instant::now())).0 += 1;
-        failures.take_if(|(count, since)| *count >= FAILURES_MAX && since.elapsed() > self.patience).is_some()
+    fn choose_master(&self, among: Masters, begun: Begun) -> u32 {
+        let membership = self.order.client.membership();
+        let candidates = if among == Masters::All { membership.members() } else { &[] };
+        self.records().enter(candidates.iter().map(|member| member.id), begun.master, Instant::now())
     }
 }
 
@@ -63,22 +53,50 @@ pub enum End {
 /// An open transaction. Dropping it aborts it.
 pub struct Transaction {
     group: Arc<Group>,
-    begun: Outcome,
+    begun: Begun,
+    /// The member that runs its statements. A change of the group's master does not move it.
+    master: u32,
+    claimant: Claimant,
     script: Vec<Step>,
     bytes: usize,
     transcript: Transcript,
-    is_open: bool,
+    /// How soon the replicas must hear of it if it is dropped, unless it has ended.
+    abort_within: Option<Duration>,
     pub has_written: bool,
 }
 
 impl Transaction {
-    pub async fn begin(group: Arc<Group>) -> Result<Self, Failure> {
-        let begun = group.order(Action::Begin(())).await.map_err(|why| Failure::new("08006", why))?;
-        if begun.verdict() != Verdict::Done {
-            return Err(Failure::new(&begun.code, "too many transactions are open; try again when some have ended"));
+    /// Begins on a snapshot with all that was committed before this call, and runs the first statement as `run` does.
+    pub async fn begin(group: &Arc<Group>, step: Step, order: RowOrder) -> Result<(Self, Answer), Failure> {
+        let begun = match group.order.spare().await {
+            None => group.order.begin().await?,
+            Some((spare, None)) => spare,
+            Some((spare, Some(doubt))) => {
+                let mut transaction = Self::new(group.clone(), spare);
+                match tokio::join!(group.order.is_fresh(spare, doubt), transaction.run(step.clone(), order)) {
+                    (true, answer) => return Ok((transaction, answer?)),
+                    (false, _) => drop(transaction),
+                }
+                group.order.begin().await?
+            }
+        };
+        let mut transaction = Self::new(group.clone(), begun);
+        let answer = transaction.run(step, order).await?;
+        Ok((transaction, answer))
+    }
+
+    fn new(group: Arc<Group>, begun: Begun) -> Self {
+        Self {
+            begun,
+            master: group.choose_master(group.masters, begun),
+            claimant: group.claims.claimant(),
+            script: Vec::new(),
+            bytes: 0,
+            transcript: Transcript::default(),
+            abort_within: Some(ABORT_DELAY),
+            has_written: false,
+            group,
         }
-        let transcript = Transcript::default();
-        Ok(Self { group, begun, script: Vec::new(), bytes: 0, transcript, is_open: true, has_written: false })
     }
 
     /// Gives the master's answer, which is unconfirmed until the end. After an `Err` the transaction is of no use.
@@ -88,12 +106,31 @@ impl Transaction {
             let message = format!("the statements of a transaction have at most {SCRIPT_BYTES_MAX} bytes; split it");
             return Err(Failure::new("53400", message));
         }
-        let question = Question { transaction: self.begun.transaction, step: Some(step) };
-        let reply = self.ask(question.encode_to_vec().into()).await.filter(|reply| !reply.is_empty());
-        let Some(answer) = reply.and_then(|reply| Answer::decode(reply).ok()) else {
-            return Err(self.depose("does not answer").await);
+        let target = (self.group.masters == Masters::All && step.mode() == Mode::Run).then(|| sql::target(&step));
+        // If the other transaction has committed, the master must know, or this one would take its rows.
+        let commits = match target.flatten() {
+            Some(target) if self.claimant.claim(target).await => self.group.order.commits(),
+            _ => 0,
+        };
+        let question = Question { transaction: self.begun.transaction, step: Some(step), commits };
+        let answer = loop {
+            let reply = self.ask(question.encode_to_vec().into()).await.filter(|reply| !reply.is_empty());
+            if let Some(answer) = reply.and_then(|reply| Answer::decode(reply).ok()) {
+                break answer;
+            }
+            // The client has dropped its links, and the master may be none of the members any more.
+            if self.group.order.client.membership().number() != self.begun.membership {
+                return Err(Failure::retry("the members of the group have changed"));
+            }
+            let failure = self.depose("does not answer").await;
+            if !self.script.is_empty() || !self.move_on() {
+                return Err(failure);
+            }
         };
         if let Some(failure) = answer.failure.as_ref().filter(|failure| failure.is_circumstantial()) {
+            if failure.is_conflict() {
+                self.abort_within = Some(LINGER);
+            }
             return Err(self.count(failure.clone()).await);
         }
         self.transcript.add(&answer, order);
@@ -101,14 +138,22 @@ impl Transaction {
         Ok(answer)
     }
 
+    /// Before the first answer any other replica will do, if one is left.
+    fn move_on(&mut self) -> bool {
+        let next = self.group.choose_master(Masters::All, self.begun);
+        let before = std::mem::replace(&mut self.master, next);
+        self.group.records().leave(before);
+        next != before
+    }
+
     /// A statement may take long, as long as the master shows signs of life.
     async fn ask(&self, question: Bytes) -> Option<Bytes> {
-        let (client, patience, master) = (&self.group.client, self.group.patience, self.begun.master);
+        let (client, patience, master) = (&self.group.order.client, self.group.patience, self.master);
         let silence = async {
             let deadline = Instant::now() + STATEMENT_TIME_MAX + 2 * patience;
             while Instant::now() < deadline {
                 sleep(SIGN_OF_LIFE_PAUSE).await;
-                let probe = Question { transaction: self.begun.transaction, step: None }.encode_to_vec();
+                let probe = Question { transaction: self.begun.transaction, ..Question::default() }.encode_to_vec();
                 if !matches!(timeout(patience, client.ask(master, probe)).await, Ok(Ok(_))) {
                     return;
                 }
@@ -126,11 +171,11 @@ impl Transaction {
         let (transaction, script) = (self.begun.transaction, std::mem::take(&mut self.script));
         let finish = Finish { transaction, script, digest: self.transcript.digest(), commit: end == End::Commit };
         let unknown = |why| Failure::new("08007", format!("{why}; the transaction may or may not commit"));
-        let outcome = self.group.order(Action::Finish(finish)).await.map_err(unknown)?;
-        self.is_open = false;
+        let outcome = self.group.order.invoke(Action::Finish(finish)).await.map_err(unknown)?;
+        self.abort_within = None;
         match outcome.verdict() {
             Verdict::Done if self.has_written && end == End::Commit => {
-                *self.group.failures.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                self.group.records().on_write(self.master);
                 Ok(())
             }
             Verdict::Done => Ok(()),
@@ -146,29 +191,27 @@ impl Transaction {
     }
 
     async fn count(&self, failure: Failure) -> Failure {
-        if self.group.is_starving() { self.depose("lets no write commit").await } else { failure }
+        let is_starving = self.group.records().is_starving(self.master, self.group.patience, Instant::now());
+        if is_starving { self.depose("lets no write commit").await } else { failure }
     }
 
     async fn depose(&self, why: &str) -> Failure {
-        let complaint = format!("the master, member {}, {why}", self.begun.master);
+        let complaint = format!("the master, member {}, {why}", self.master);
         tracing::warn!("{complaint}");
-        // If this fails, the next transaction meets the same master and asks again.
-        let _ = self.group.order(Action::Depose(self.begun.term)).await;
+        self.group.records().shun(self.master, Instant::now());
+        if self.master == self.begun.master {
+            // If this fails, the next transaction meets the same master and asks again.
+            let _ = self.group.order.invoke(Action::Depose(self.begun.term)).await;
+        }
         Failure::retry(&complaint)
     }
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        if let (true, Ok(runtime)) = (self.is_open, tokio::runtime::Handle::try_current()) {
-            let (group, transaction) = (self.group.clone(), self.begun.transaction);
-            group.aborted.lock().unwrap_or_else(PoisonError::into_inner).push(transaction);
-            runtime.spawn(async move {
-                sleep(ABORT_DELAY).await;
-                if group.aborted.lock().unwrap_or_else(PoisonError::into_inner).contains(&transaction) {
-                    let _ = group.order(None).await;
-                }
-            });
+        self.group.records().leave(self.master);
+        if let Some(delay) = self.abort_within {
+            self.group.order.abort(self.begun.transaction, delay);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -13,13 +13,19 @@ use super::master::{Master, Remains, Speculation};
 use crate::limits::BASE_BYTES_MAX;
 use crate::messages::{Failure, Step, Transcript};
 use crate::postgres::{Connection, Role};
-use crate::sql::{Kind, Statement};
+use crate::sql::{self, Kind, Statement};
 
 const ROWS_BYTES: usize = 1 << 20;
+
+/// PostgreSQL keeps the syntax trees of all statements of one query in memory.
+const JOINED_BYTES_MAX: usize = 256 << 10;
 
 /// How soon ordered work is suspected of waiting for a lock, at a master and at any other replica.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// How long what is in the way may take to give way. Terminating it costs a new process, with cold caches.
+const GRACE: Duration = Duration::from_millis(50);
 
 pub struct Database {
     socket: PathBuf,
@@ -29,6 +35,8 @@ pub struct Database {
     snapshots: BTreeMap<u64, (String, Connection)>,
     /// Connections that held a snapshot. The answer to their ROLLBACK is still to be read.
     holders: Vec<Connection>,
+    /// One whose snapshot is released. Its ROLLBACK waits for `settle`, or travels with a `hold` before that.
+    released: Option<Connection>,
 }
 
 /// The answers of a transaction that was run again.
@@ -50,6 +58,7 @@ impl Database {
             precedence: Precedence { owner, master },
             snapshots: BTreeMap::new(),
             holders: Vec::new(),
+            released: None,
         })
     }
 
@@ -58,18 +67,31 @@ impl Database {
         if let Some((name, _)) = self.snapshots.get(&snapshot) {
             return Ok(name.clone());
         }
-        let mut holder = match self.holders.pop() {
-            Some(mut holder) => holder.ready().await.map(|_| holder)?,
-            None => Connection::open(&self.socket, Role::Owner, DATABASE).await?,
+        let (mut holder, end) = match self.released.take() {
+            Some(holder) => (holder, "ROLLBACK;"),
+            None => match self.holders.pop() {
+                Some(mut holder) => (holder.ready().await.map(|_| holder)?, ""),
+                None => (Connection::open(&self.socket, Role::Owner, DATABASE).await?, ""),
+            },
         };
-        let name = holder.run("BEGIN; SELECT pg_export_snapshot()").await?.pop().context("no snapshot was exported")?;
+        let name = holder.run(&format!("{end} BEGIN; SELECT pg_export_snapshot()")).await?.pop();
+        let name = name.context("no snapshot was exported")?;
         let name = String::from_utf8(name.into())?;
         self.snapshots.insert(snapshot, (name.clone(), holder));
         Ok(name)
     }
 
     pub async fn release(&mut self, snapshot: u64) -> Result<()> {
-        if let Some((_, mut holder)) = self.snapshots.remove(&snapshot) {
+        if let Some((_, holder)) = self.snapshots.remove(&snapshot) {
+            self.settle().await?;
+            self.released = Some(holder);
+        }
+        Ok(())
+    }
+
+    /// Lets go of the snapshot that was released last, which keeps old rows from being vacuumed.
+    pub async fn settle(&mut self) -> Result<()> {
+        if let Some(mut holder) = self.released.take() {
             holder.queue_query("ROLLBACK");
             holder.flush().await?;
             self.holders.push(holder);
@@ -85,17 +107,28 @@ impl Database {
         script: &[(&Step, Statement<'_>)],
     ) -> Result<Replayed> {
         let held = snapshot.map(|number| self.snapshots.get(&number).context("a snapshot is not held")).transpose()?;
-        let connection = &mut self.ordered;
+        let (name, connection) = (held.map(|(name, _)| &name[..]), &mut self.ordered);
+        let process = connection.process;
+        if let Some(texts) = joinable(script) {
+            let mut transcript = Transcript::default();
+            let work = connection.run_joined((name, time_ms), &texts, |at, it| transcript.add(it, script[at].1.order));
+            match self.precedence.enforce(process, work).await? {
+                None => return Ok(Replayed::Digest(transcript.digest())),
+                Some(failure) if failure.is_conflict() => return Ok(Replayed::Conflict),
+                // Only a run step by step tells whose error it is.
+                Some(failure) => check_health(&failure)?,
+            }
+            connection.run("ROLLBACK").await?;
+        }
         // Only a ROLLBACK TO goes on after an error.
         let is_synced = |at: usize| script.get(at + 1).is_none_or(|(_, next)| next.kind == Kind::Savepoint);
-        connection.queue_begin(held.map(|(name, _)| &name[..]), time_ms);
+        connection.queue_begin(name, time_ms);
         for (at, (step, statement)) in script.iter().enumerate() {
             connection.queue_step(step, &statement.sql);
             if is_synced(at) {
                 connection.queue_sync();
             }
         }
-        let process = connection.process;
         let work = async {
             connection.ready().await?;
             let (mut transcript, mut has_conflict, mut is_skipping) = (Transcript::default(), false, false);
@@ -142,11 +175,7 @@ impl Database {
     pub async fn discard(&mut self, remains: Remains) -> Result<()> {
         match remains {
             Remains::Nothing => {}
-            Remains::Waiting(mut speculation) => {
-                if speculation.connection.run("ROLLBACK").await.is_ok() {
-                    self.precedence.master.recycle(speculation.connection);
-                }
-            }
+            Remains::Waiting(speculation) => self.precedence.master.roll_back(*speculation).await,
             Remains::Running(process) => self.precedence.terminate(&format!("ARRAY[{process}]")).await?,
         }
         Ok(())
@@ -194,6 +223,17 @@ impl Database {
     }
 }
 
+/// The texts of a script that may go to PostgreSQL as one query.
+fn joinable<'a>(script: &'a [(&Step, Statement<'_>)]) -> Option<Vec<&'a str>> {
+    let mut bytes = 0;
+    let text = |(step, statement): &'a (&Step, Statement<'_>)| {
+        bytes += statement.sql.len();
+        let is_simple = step.is_plain() && matches!(statement.kind, Kind::Read | Kind::Write);
+        (is_simple && bytes <= JOINED_BYTES_MAX && sql::is_self_contained(&statement.sql)).then_some(&*statement.sql)
+    };
+    script.iter().map(text).collect()
+}
+
 /// Lets ordered work go before speculative transactions, which only this replica has.
 struct Precedence {
     owner: Connection,
@@ -205,11 +245,20 @@ impl Precedence {
     async fn enforce<T>(&mut self, process: u32, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         let mut pause = if self.master.is_busy() { PAUSE_MIN } else { PAUSE_MAX };
+        let mut blocked_since = None;
         loop {
             if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
                 return result;
             }
-            self.terminate(&format!("pg_blocking_pids({process})")).await?;
+            if is_running(process) {
+                blocked_since = None;
+            } else if blocked_since.get_or_insert_with(Instant::now).elapsed() > GRACE {
+                self.terminate(&format!("pg_blocking_pids({process})")).await?;
+            } else {
+                for blocker in self.owner.run(&format!("SELECT unnest(pg_blocking_pids({process}))")).await? {
+                    self.master.evict(std::str::from_utf8(&blocker)?.parse()?).await;
+                }
+            }
             pause = PAUSE_MAX.min(pause + PAUSE_MIN);
         }
     }
@@ -225,6 +274,12 @@ impl Precedence {
         }
         Ok(())
     }
+}
+
+/// Whether the kernel says that it waits for nothing but a processor. That is far cheaper to ask than PostgreSQL.
+fn is_running(process: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    status.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))
 }
 
 /// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.

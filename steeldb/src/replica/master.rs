@@ -20,14 +20,14 @@ use crate::sql::{self, Statement};
 
 const LOCK_TIMEOUT: &str = "55P03";
 
-/// Answers the statements of the transactions whose master this replica is. Give it to `NodeConfig::direct`.
+/// Answers the statements of the transactions that take this replica for their master. Give it to `NodeConfig::direct`.
 #[derive(Clone)]
 pub struct Master(Arc<Shared>);
 
 struct Shared {
     socket: PathBuf,
-    /// The newest transaction that this replica has seen begin.
-    begun: watch::Sender<u64>,
+    /// How many transactions this replica has seen begin, and write.
+    seen: watch::Sender<(u64, u64)>,
     transactions: Mutex<BTreeMap<u64, Slot>>,
     idle: Mutex<Vec<Connection>>,
 }
@@ -64,9 +64,9 @@ impl Direct for Master {
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
         let master = self.clone();
         Box::pin(async move {
-            let Ok(Question { transaction, step }) = Question::decode(question) else { return Bytes::new() };
+            let Ok(Question { transaction, step, commits }) = Question::decode(question) else { return Bytes::new() };
             // A master that lags gives no sign of life either. An empty reply to a statement says that it is unfit.
-            let (true, Some(step)) = (master.has_seen(transaction).await, step) else { return Bytes::new() };
+            let (true, Some(step)) = (master.has_seen(transaction, commits).await, step) else { return Bytes::new() };
             master
                 .speculate(transaction, owner(client, caller), step)
                 .await
@@ -80,13 +80,14 @@ impl Direct for Master {
 impl Master {
     pub(super) fn new(socket: PathBuf) -> Self {
         let (transactions, idle) = Default::default();
-        Self(Arc::new(Shared { socket, begun: watch::Sender::new(0), transactions, idle }))
+        Self(Arc::new(Shared { socket, seen: watch::Sender::default(), transactions, idle }))
     }
 
     /// The client may have heard of its BEGIN from faster replicas.
-    async fn has_seen(&self, transaction: u64) -> bool {
-        let mut begun = self.0.begun.subscribe();
-        tokio::time::timeout(STATEMENT_TIME_MAX, begun.wait_for(|begun| *begun >= transaction)).await.is_ok()
+    async fn has_seen(&self, transaction: u64, commits: u64) -> bool {
+        let mut seen = self.0.seen.subscribe();
+        let caught_up = seen.wait_for(|seen| seen.0 >= transaction && seen.1 >= commits);
+        tokio::time::timeout(STATEMENT_TIME_MAX, caught_up).await.is_ok()
     }
 
     async fn speculate(&self, transaction: u64, owner: Owner, step: Step) -> Result<Answer, Failure> {
@@ -115,14 +116,28 @@ impl Master {
         if is_first {
             speculation.connection.ready().await.map_err(|_| gone())?;
         }
-        let answer = speculation.read(&step, &statement).await.map_err(|_| gone())?;
+        let mut answer = speculation.read(&step, &statement).await.map_err(|_| gone())?;
         if answer.failure.as_ref().is_some_and(|failure| failure.code == LOCK_TIMEOUT) {
-            return Err(Failure::retry("another transaction held a lock for too long"));
+            answer = Failure::retry("another transaction held a lock for too long").into();
         }
         speculation.script.push(step);
-        // If the transaction has ended meanwhile, closing the connection rolls it back.
-        lock(&self.0.transactions).get_mut(&transaction).ok_or_else(gone)?.speculation = Some(speculation);
+        if answer.failure.as_ref().is_some_and(Failure::is_circumstantial) {
+            // The proxy gives it up, and counts on its locks being free.
+            self.withdraw(transaction);
+        } else if let Some(slot) = lock(&self.0.transactions).get_mut(&transaction) {
+            slot.speculation = Some(speculation);
+            return Ok(answer);
+        } else {
+            answer = gone().into();
+        }
+        self.roll_back(speculation).await;
         Ok(answer)
+    }
+
+    pub(super) async fn roll_back(&self, mut speculation: Speculation) {
+        if speculation.connection.run("ROLLBACK").await.is_ok() {
+            self.recycle(speculation.connection);
+        }
     }
 
     async fn start(&self, snapshot_name: &str, time_ms: u64) -> Result<Speculation> {
@@ -140,12 +155,20 @@ impl Master {
         lock(&self.0.transactions).insert(transaction, slot);
     }
 
-    pub(super) fn announce(&self, begun: u64) {
-        self.0.begun.send_replace(begun);
+    pub(super) fn announce(&self, begun: u64, commits: u64) {
+        self.0.seen.send_replace((begun, commits));
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        !lock(&self.0.transactions).is_empty()
+        lock(&self.0.transactions).values().any(|slot| slot.has_started)
+    }
+
+    /// Takes no more statements of the transaction of this process. One that is in a statement rolls back after it.
+    pub(super) async fn evict(&self, process: u32) {
+        let found = lock(&self.0.transactions).iter().find(|(_, it)| it.process == Some(process)).map(|(key, _)| *key);
+        if let Some(Remains::Waiting(speculation)) = found.map(|transaction| self.withdraw(transaction)) {
+            self.roll_back(*speculation).await;
+        }
     }
 
     /// Takes no more statements of this transaction.
@@ -157,8 +180,9 @@ impl Master {
         }
     }
 
-    /// Forgets the transaction of a process that was terminated.
+    /// Forgets a process that was terminated, with its transaction.
     pub(super) fn forget(&self, process: u32) {
+        lock(&self.0.idle).retain(|connection| connection.process != process);
         lock(&self.0.transactions).retain(|_, slot| slot.process != Some(process));
     }
 
@@ -168,7 +192,7 @@ impl Master {
     }
 
     pub(super) fn clear(&self) {
-        self.announce(0);
+        self.announce(0, 0);
         lock(&self.0.transactions).clear();
         lock(&self.0.idle).clear();
     }

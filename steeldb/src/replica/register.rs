@@ -6,6 +6,7 @@ use prost::Message;
 use replicated_service::{Caller, PublicKey};
 
 use crate::limits::{AGE_MAX_MS, DEPOSAL_BURST, DEPOSAL_PAUSE_MS, DEPOSERS_MAX, OPEN_MAX, OPEN_PER_CLIENT_MAX};
+use crate::messages::IsFresh;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Register {
@@ -33,9 +34,6 @@ pub struct Open {
     pub snapshot: u64,
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
-    /// It keeps the master that it began with, so a change of master aborts nothing.
-    #[prost(uint32, tag = "5")]
-    pub master: u32,
 }
 
 /// The only one who may use or end a transaction.
@@ -55,8 +53,17 @@ pub fn owner(client: PublicKey, caller: Caller) -> Owner {
 impl Register {
     /// Gives the number of the transaction, unless too many are open.
     pub fn begin(&mut self, open: Open) -> Option<u64> {
+        self.begin_within(open, OPEN_MAX, OPEN_PER_CLIENT_MAX)
+    }
+
+    /// Spare transactions leave half of the places to those that are needed.
+    pub fn begin_spare(&mut self, open: Open) -> Option<u64> {
+        self.begin_within(open, OPEN_MAX / 2, OPEN_PER_CLIENT_MAX / 2)
+    }
+
+    fn begin_within(&mut self, open: Open, all_max: usize, own_max: usize) -> Option<u64> {
         let own = self.open.values().filter(|other| other.owner.client == open.owner.client).count();
-        if self.open.len() >= OPEN_MAX || own >= OPEN_PER_CLIENT_MAX {
+        if self.open.len() >= all_max || own >= own_max {
             return None;
         }
         self.begun += 1;
@@ -66,6 +73,10 @@ impl Register {
 
     pub fn owned(&self, transaction: u64, owner: &Owner) -> Option<&Open> {
         self.open.get(&transaction).filter(|open| open.owner == *owner)
+    }
+
+    pub fn is_fresh(&self, IsFresh { transaction, term }: IsFresh) -> bool {
+        term == self.term && self.open.get(&transaction).is_some_and(|open| open.snapshot == self.commits)
     }
 
     pub fn expired(&self, now_ms: u64) -> Vec<u64> {

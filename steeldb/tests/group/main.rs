@@ -1,12 +1,15 @@
 //! Four replicas with a real PostgreSQL each, used through the proxy with PostgreSQL's own programs.
 #![allow(clippy::unwrap_used)]
 
+mod driver;
 mod support;
 
 use bytes::Bytes;
 use prost::Message;
-use steeldb::messages::{Action, Answer, Finish, Outcome, Question, RowOrder, Step, Transcript, Verdict};
-use support::Group;
+use steeldb::messages::{
+    Action, Answer, Finish, IsFresh, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
+};
+use support::{Group, PROXY, PROXY_TO_ALL};
 
 /// One group serves all cases, because starting one takes most of the time.
 #[test]
@@ -14,7 +17,10 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     let Some(mut group) = Group::start() else { return println!("skipped: PostgreSQL 15 or later is not installed") };
     statements_behave_as_on_one_database(&group);
     what_could_differ_or_escape_is_refused(&group);
+    drivers_meet_the_rules_of_postgres(&group);
     transactions_have_snapshot_isolation(&group);
+    a_transaction_sees_what_another_proxy_has_just_committed(&group);
+    transactions_at_different_masters_exclude_each_other(&group);
     the_master_does_not_commit_an_answer_that_has_gone_stale(&group);
     a_faulty_client_gets_one_verdict_from_all(&group);
     group.await_equal_tables();
@@ -29,6 +35,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     group.await_that("member 3 makes a base", || group.log(3).contains("a new base"));
 
     a_lying_master_is_replaced_and_its_lie_never_commits(&group);
+    a_liar_among_all_masters_is_shunned(&group);
     group.kill(1);
     group.wipe(1);
     group.start_replica(1);
@@ -45,9 +52,116 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     group.kill(2);
     assert_eq!(open.code("SELECT 1"), "40001");
     assert_eq!(group.connect().ok("UPDATE accounts SET balance = 7 WHERE k = 1 RETURNING balance"), "7");
+    let mut to_all = group.connect_to(PROXY_TO_ALL);
+    for _ in 0..4 {
+        assert_eq!(to_all.ok("BEGIN; SELECT balance FROM accounts WHERE k = 1; COMMIT"), "7");
+    }
     group.start_replica(2);
     group.await_equal_tables();
     group.await_that("member 2 starts from a base", || group.log(2).contains("rebuilt from a base"));
+
+    the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(&mut group);
+}
+
+fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Group) {
+    assert_eq!(group.master_changes(), 2, "member 3 is master");
+    let newcomer = group.start_newcomer(5);
+    for (arguments, complaint) in [
+        (["--remove", "9"], "no member 9"),
+        (["--remove", "3"], "tolerate no fault"),
+        (["--add", &format!("4{}", &newcomer[1..])], "has a member 4"),
+        (["--add", "5,127.0.0.1:1"], "with commas"),
+    ] {
+        assert!(group.command("members", &arguments).unwrap_err().contains(complaint), "{arguments:?}");
+    }
+    let (mut open, mut writer, mut written) = (group.connect(), group.connect(), 0);
+    open.ok("BEGIN; DELETE FROM notes");
+    let listed = std::thread::scope(|scope| {
+        let change = scope.spawn(|| group.command("members", &["--remove", "3", "--add", &newcomer]));
+        while !change.is_finished() {
+            writer.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 1");
+            written += 1;
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+        change.join().unwrap().unwrap()
+    });
+    assert!(listed.contains(&newcomer));
+    assert_eq!(group.members(), [1, 2, 4, 5]);
+    assert_eq!(writer.ok("SELECT balance - 7 FROM accounts WHERE k = 1"), written.to_string());
+    let changes = group.master_changes();
+    assert_eq!(open.code("SELECT 1"), "40001");
+    assert_eq!(group.master_changes(), changes, "the next master is not blamed");
+    group.kill(3);
+    writer.ok("UPDATE notes SET note = 'after the change'");
+    group.await_equal_tables();
+}
+
+fn drivers_meet_the_rules_of_postgres(group: &Group) {
+    let (mut driver, mut other) = (group.driver(), group.connect());
+    // A portal gives no rows in a failed transaction, or in the next one.
+    for (between, code) in [("SELECT 1 / 0", "25P02"), ("ROLLBACK; BEGIN", "34000")] {
+        driver.query("BEGIN");
+        assert_eq!(driver.parse("TABLE accounts").bind().fetch_one().sync(), "1 2 D s");
+        driver.query(between);
+        assert_eq!(driver.fetch_one().sync(), code);
+        assert_eq!(driver.query("ROLLBACK"), "C");
+    }
+    // A missing parameter is the application's error, and no failure of the master.
+    driver.query("BEGIN; SAVEPOINT s");
+    assert_eq!(driver.parse("SELECT $1::int").bind().fetch_one().sync(), "1 2 08P01");
+    assert_eq!(driver.query("ROLLBACK TO s; COMMIT"), "C C");
+    // To describe a change of the schema is not to make it.
+    other.ok("BEGIN; SELECT 1");
+    assert_eq!(driver.parse("DROP TABLE notes").describe().sync(), "1 t n");
+    other.ok("COMMIT");
+}
+
+fn a_transaction_sees_what_another_proxy_has_just_committed(group: &Group) {
+    let (mut reader, mut writer) = (group.connect(), group.connect_to(PROXY_TO_ALL));
+    let mut write = || writer.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 4 RETURNING balance");
+    for _ in 0..3 {
+        // These leave spare transactions, if the machine is quick.
+        reader.ok("SELECT 1; SELECT 2");
+        let written = write();
+        assert_eq!(reader.ok("SELECT balance FROM accounts WHERE k = 4"), written);
+    }
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order = async |it: Operation| Outcome::decode(client.invoke(it.encode_to_vec()).await.unwrap()).unwrap();
+        let Outcome { spares, term, .. } = order(Operation { wants_spares: true, ..Operation::default() }).await;
+        let query = IsFresh { transaction: spares[0], term }.encode_to_vec();
+        let is_fresh = async || bool::decode(client.query(query.clone()).await.unwrap()).unwrap();
+        assert!(is_fresh().await);
+        write();
+        assert!(!is_fresh().await);
+        order(Operation { aborted: spares, ..Operation::default() }).await;
+    });
+}
+
+fn transactions_at_different_masters_exclude_each_other(group: &Group) {
+    let (mut early, mut late) = (group.connect_to(PROXY_TO_ALL), group.connect_to(PROXY_TO_ALL));
+    early.ok("BEGIN; UPDATE accounts SET balance = 1 WHERE k = 4");
+    // The proxy cannot tell that this is the same row, and at one master it would wait.
+    late.ok("BEGIN; UPDATE accounts SET balance = 2 WHERE k > 3; COMMIT");
+    assert_eq!(early.code("COMMIT"), "40001");
+
+    // This one waits for the row, in vain for a second, and then loses at the COMMIT.
+    early.ok("BEGIN; SELECT FROM accounts WHERE k = 4 FOR UPDATE");
+    let start = std::time::Instant::now();
+    late.ok("BEGIN; UPDATE accounts SET balance = 3 WHERE k = 4");
+    assert!(start.elapsed().as_secs() >= 1);
+    early.ok("UPDATE accounts SET balance = balance + 2 WHERE k = 4; COMMIT");
+    assert_eq!(late.code("COMMIT"), "40001");
+    assert_eq!(late.ok("SELECT balance FROM accounts WHERE k = 4"), "4");
+}
+
+/// Member 1 still has the wrong balance, and is no longer the group's master.
+fn a_liar_among_all_masters_is_shunned(group: &Group) {
+    let mut psql = group.connect_to(PROXY_TO_ALL);
+    for _ in 0..8 {
+        assert_ne!(psql.ok("SELECT balance FROM accounts WHERE k = 3"), "1000000");
+    }
+    assert_eq!(group.log(PROXY_TO_ALL).matches("member 1, gave answers").count(), 1);
 }
 
 fn statements_behave_as_on_one_database(group: &Group) {
@@ -62,6 +176,7 @@ fn statements_behave_as_on_one_database(group: &Group) {
     assert_eq!(psql.code("INSERT INTO notes VALUES (2, 99)"), "23503");
     // psql sends these two in one message, which makes them one transaction.
     assert_eq!(psql.code("DELETE FROM notes \\; SELECT 1 / 0"), "22012");
+    assert_eq!(psql.code("DELETE FROM notes \\; SELECT FROM FROM"), "42601");
 
     psql.ok("BEGIN; INSERT INTO notes VALUES (2, 2); SAVEPOINT s; CREATE TABLE undone ()");
     assert_eq!(psql.code("UPDATE accounts SET balance = -1"), "23514");
@@ -138,7 +253,7 @@ fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
             // Nor does the master commit when it is asked to directly.
             if verdict != Verdict::Done {
                 for sql in ["DELETE FROM notes; COMMIT", "COMMIT"] {
-                    let question = Question { transaction, step: Some(Step::run(sql)) }.encode_to_vec();
+                    let question = Question { transaction, step: Some(Step::run(sql)), commits: 0 }.encode_to_vec();
                     assert!(Answer::decode(client.ask(1, question).await.unwrap()).unwrap().failure.is_some());
                 }
             }
@@ -157,11 +272,12 @@ fn concurrent_transfers_lose_nothing(group: &Group) {
     let script = "\\set from random(1, 4)\n BEGIN;\n SELECT balance FROM accounts WHERE k = :from \\gset\n \
                   UPDATE accounts SET balance = :balance + 1 WHERE k = :from;\n COMMIT;\n";
     let total = || group.connect().ok("SELECT sum(balance) FROM accounts").parse::<u32>().unwrap();
-    for protocol in ["extended", "prepared"] {
+    for (protocol, proxy) in [("extended", PROXY), ("prepared", PROXY), ("extended", PROXY_TO_ALL)] {
+        let port = format!("--port={proxy}");
         let before = total();
         group.pgbench(
             script,
-            &["--client=3", "--jobs=3", "--transactions=8", "--max-tries=1000", "--protocol", protocol],
+            &["--client=3", "--jobs=3", "--transactions=8", "--max-tries=1000", "--protocol", protocol, &port],
         );
         assert_eq!(total(), before + 24, "{protocol}");
     }
@@ -182,5 +298,5 @@ fn a_lying_master_is_replaced_and_its_lie_never_commits(group: &Group) {
     assert_eq!(psql.code("COMMIT"), "40001");
     assert_eq!(psql.ok(read), truth);
     assert_eq!(psql.ok("SELECT count(*) FROM notes WHERE k = 9"), "0");
-    assert!(group.log(0).contains("member 1, gave answers that the other replicas do not confirm"));
+    assert!(group.log(PROXY).contains("member 1, gave answers that the other replicas do not confirm"));
 }

@@ -3,23 +3,28 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use replicated_service::{Client, LocalGroup};
 use tempfile::TempDir;
+
+use crate::driver::Driver;
 
 const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
 
 /// Enough for a very busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The proxies, by their numbers among the processes, which are their ports too.
+pub const PROXY: u32 = 5432;
+pub const PROXY_TO_ALL: u32 = 5433;
+
 pub struct Group {
-    /// The members, and the proxy as 0.
+    /// The members that run, and the proxies.
     processes: BTreeMap<u32, Child>,
     programs: PathBuf,
     work: TempDir,
@@ -50,8 +55,15 @@ impl Group {
         );
         (1..=4).for_each(|member| group.start_replica(member));
         let sockets = group.work.path().display().to_string();
-        group.spawn(0, "proxy", &["--socket", &sockets, "--patience=60"]);
-        group.await_that("all listen", || (0..=4).all(|process| group.log(process).contains("is ready")));
+        for (proxy, masters) in [(PROXY, "one"), (PROXY_TO_ALL, "all")] {
+            let port = proxy.to_string();
+            group.spawn(
+                proxy,
+                "proxy",
+                &["--socket", &sockets, "--port", &port, "--patience=60", "--masters", masters],
+            );
+        }
+        group.await_that("all listen", || group.processes.keys().all(|it| group.log(*it).contains("is ready")));
         Some(group)
     }
 
@@ -63,6 +75,30 @@ impl Group {
         self.spawn(member, "replica", &[&member.to_string()]);
     }
 
+    /// Starts a replica that waits to be added, and gives the argument that adds it.
+    pub fn start_newcomer(&mut self, member: u32) -> String {
+        let key = self.command("key", &[&member.to_string()]).unwrap();
+        // Below the ports that the system gives out.
+        let ports = 20_000 + (std::process::id() % 10_000) as u16..32_000;
+        let mut addresses = ports.map(|port| format!("127.0.0.1:{port}"));
+        let address = addresses.find(|address| TcpListener::bind(address).is_ok()).unwrap();
+        self.spawn(member, "replica", &[&member.to_string(), "--listen", &address]);
+        self.await_that("the newcomer listens", || self.log(member).contains("is ready"));
+        format!("{member},{address},{}", key.trim())
+    }
+
+    /// Runs the program to its end, and gives its output or its complaint.
+    pub fn command(&self, command: &str, arguments: &[&str]) -> Result<String, String> {
+        let output = Command::new(STEELDB).arg(command).arg(self.folder()).args(arguments).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// As the folder lists them.
+    pub fn members(&self) -> Vec<u32> {
+        LocalGroup::open(self.folder()).unwrap().membership().members().iter().map(|member| member.id).collect()
+    }
+
     fn spawn(&mut self, process: u32, command: &str, arguments: &[&str]) {
         let log = File::create(self.work.path().join(format!("{process}.log"))).unwrap();
         let mut steeldb = Command::new(STEELDB);
@@ -70,25 +106,17 @@ impl Group {
         self.processes.insert(process, steeldb.spawn().unwrap());
     }
 
-    /// Its PostgreSQL lives on, as after any crash of the replica alone.
+    /// Its PostgreSQL must follow by itself.
     pub fn kill(&mut self, member: u32) {
         let mut child = self.processes.remove(&member).unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
+        self.await_that("PostgreSQL stops", || !self.postgres(member).join("data/postmaster.pid").exists());
     }
 
     pub fn wipe(&self, member: u32) {
-        self.stop_postgres(member);
         fs::remove_dir_all(self.postgres(member)).unwrap();
         fs::remove_dir_all(self.folder().join(format!("member-{member}"))).unwrap();
-    }
-
-    fn stop_postgres(&self, member: u32) {
-        let file = self.postgres(member).join("data/postmaster.pid");
-        if let Ok(text) = fs::read_to_string(&file) {
-            let _ = kill(Pid::from_raw(text.lines().next().unwrap().parse().unwrap()), Signal::SIGQUIT);
-            self.await_that("PostgreSQL stops", || !file.exists());
-        }
     }
 
     fn postgres(&self, member: u32) -> PathBuf {
@@ -100,7 +128,7 @@ impl Group {
     }
 
     pub fn master_changes(&self) -> usize {
-        self.log(3).matches("is master now").count()
+        self.log(4).matches("is master now").count()
     }
 
     fn client(&self, program: &str, sockets: &Path) -> Command {
@@ -110,7 +138,16 @@ impl Group {
     }
 
     pub fn connect(&self) -> Psql {
+        self.connect_to(PROXY)
+    }
+
+    pub fn driver(&self) -> Driver {
+        Driver::connect(&self.work.path().join(format!(".s.PGSQL.{PROXY}")))
+    }
+
+    pub fn connect_to(&self, proxy: u32) -> Psql {
         let mut psql = self.client("psql", self.work.path());
+        psql.env("PGPORT", proxy.to_string());
         Psql(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
     }
 
@@ -119,7 +156,7 @@ impl Group {
         let config = LocalGroup::open(self.folder()).unwrap().client().unwrap();
         let client = Client::connect(config.timeout(PATIENCE)).await.unwrap();
         // It waits for the members beyond a quorum.
-        steeldb::Proxy::start(client.clone(), PATIENCE).await;
+        steeldb::Proxy::start(client.clone(), PATIENCE, steeldb::Masters::One).await;
         client
     }
 
@@ -140,7 +177,7 @@ impl Group {
         let sql = "SELECT md5((SELECT string_agg(a::text, '' ORDER BY k) FROM accounts a) \
                    || (SELECT string_agg(n::text, '' ORDER BY k) FROM notes n) || (to_regclass('undone') IS NULL))";
         let expected = self.connect().ok(sql);
-        for member in 1..=4 {
+        for member in self.members() {
             let is_equal = || self.behind_the_protocol(member, sql).is_some_and(|found| found.trim() == expected);
             self.await_that(&format!("member {member} has the tables of the group"), is_equal);
         }
@@ -161,9 +198,10 @@ impl Drop for Group {
             self.kill(process);
         }
         if std::thread::panicking() {
-            (0..=4).for_each(|process| eprintln!("== log of {process}\n{}", self.log(process)));
+            (1..=5)
+                .chain([PROXY, PROXY_TO_ALL])
+                .for_each(|process| eprintln!("== log of {process}\n{}", self.log(process)));
         }
-        (1..=4).for_each(|member| self.stop_postgres(member));
     }
 }
 

@@ -1,0 +1,66 @@
+//! Lets transactions at different masters wait for each other's rows, as they would at one master.
+//!
+//! It only saves work. A conflict that it misses is found when the first of the two commits.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+/// Nothing looks for deadlocks here, so a wait ends when PostgreSQL would look for one.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+const CLAIMS_PER_TRANSACTION_MAX: usize = 1024;
+
+/// For each claimed `sql::target`, a channel that closes when its transaction ends.
+#[derive(Clone, Default)]
+pub struct Claims(Arc<Mutex<HashMap<u64, watch::Receiver<()>>>>);
+
+/// The claims of one transaction.
+pub struct Claimant {
+    all: Claims,
+    own: Vec<u64>,
+    alive: watch::Sender<()>,
+}
+
+impl Claims {
+    pub fn claimant(&self) -> Claimant {
+        Claimant { all: self.clone(), own: Vec::new(), alive: watch::Sender::new(()) }
+    }
+}
+
+impl Claimant {
+    /// Says whether it had to wait for another transaction.
+    pub async fn claim(&mut self, target: u64) -> bool {
+        let mut has_waited = false;
+        let waiting = async {
+            while let Some(mut holder) = self.try_claim(target) {
+                has_waited = true;
+                let _ = holder.changed().await;
+            }
+        };
+        let _ = tokio::time::timeout(WAIT_MAX, waiting).await;
+        has_waited
+    }
+
+    fn try_claim(&mut self, target: u64) -> Option<watch::Receiver<()>> {
+        match self.all.0.lock().unwrap_or_else(PoisonError::into_inner).entry(target) {
+            Entry::Occupied(holder) if !self.own.contains(&target) => return Some(holder.get().clone()),
+            Entry::Vacant(free) if self.own.len() < CLAIMS_PER_TRANSACTION_MAX => {
+                free.insert(self.alive.subscribe());
+                self.own.push(target);
+            }
+            _ => {}
+        }
+        None
+    }
+}
+
+impl Drop for Claimant {
+    fn drop(&mut self) {
+        let mut all = self.all.0.lock().unwrap_or_else(PoisonError::into_inner);
+        self.own.iter().for_each(|target| drop(all.remove(target)));
+    }
+}

@@ -1,0 +1,193 @@
+//! The ordered operations of a proxy, and how it makes them few.
+//!
+//! Aborts travel with the next operation. And while BEGINs follow closely, each operation opens some spare transactions.
+//! A BEGIN takes one only if it is as good as its own would be: the operation was sent after the BEGIN came, or a
+//! linearizable query says that nothing has been written since. The rest of this file only makes that likely.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use replicated_service::Client;
+use tokio::sync::watch;
+
+use crate::messages::{Action, Failure, IsFresh, Operation, Outcome, Verdict};
+
+/// How long spares, and aborted transactions without locks, wait for the next operation to end them.
+pub const LINGER: Duration = Duration::from_millis(250);
+
+/// The same for an aborted transaction that may hold locks.
+pub const ABORT_DELAY: Duration = Duration::from_millis(20);
+
+/// With this many operations under way, a BEGIN shares a request with others, and costs less than a query.
+const CROWD: usize = 4;
+
+/// How long no spares are asked for after another client's write has spoilt one.
+const SPOILT_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub struct Order {
+    pub client: Client,
+    state: Arc<watch::Sender<State>>,
+}
+
+/// A transaction that the replicas have opened.
+#[derive(Clone, Copy)]
+pub struct Begun {
+    pub transaction: u64,
+    pub master: u32,
+    pub term: u64,
+    /// The number of the membership when it was asked for.
+    pub membership: u64,
+}
+
+/// A spare was asked for before its BEGIN came, so another client may have committed between the two.
+pub struct Doubt {
+    opened_by: u64,
+}
+
+#[derive(Default)]
+struct State {
+    /// The numbers of the newest operation, and of the newest that has ended. The spares are of the latter.
+    sent: u64,
+    ended: u64,
+    under_way: usize,
+    spares: Vec<Begun>,
+    /// Transactions whose end the replicas have not been told of.
+    aborted: Vec<u64>,
+    commits: u64,
+    ended_at: Option<Instant>,
+    spoilt_at: Option<Instant>,
+    /// Whether the last BEGIN came soon enough for a spare.
+    is_busy: bool,
+}
+
+impl State {
+    fn has_use_for_spares(&self) -> bool {
+        self.is_busy && self.under_way < CROWD && self.spoilt_at.is_none_or(|at| at.elapsed() > SPOILT_PAUSE)
+    }
+
+    fn abort_spares(&mut self) {
+        self.aborted.extend(self.spares.drain(..).map(|spare| spare.transaction));
+    }
+}
+
+/// Ends an operation, also if its caller gives up.
+struct UnderWay<'a> {
+    order: &'a Order,
+    number: u64,
+    spares: Vec<Begun>,
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.order.state.send_modify(|state| {
+            (state.under_way, state.ended_at) = (state.under_way - 1, Some(Instant::now()));
+            if self.number > state.ended {
+                state.ended = self.number;
+                std::mem::swap(&mut state.spares, &mut self.spares);
+            }
+            state.aborted.extend(self.spares.iter().map(|spare| spare.transaction));
+        });
+        self.order.clean_up_after(LINGER);
+    }
+}
+
+impl Order {
+    pub fn new(client: Client) -> Self {
+        Self { client, state: Arc::default() }
+    }
+
+    /// How many transactions are known to have written.
+    pub fn commits(&self) -> u64 {
+        self.state.borrow().commits
+    }
+
+    pub async fn invoke(&self, action: Action) -> Result<Outcome, String> {
+        self.send(Some(action)).await
+    }
+
+    async fn send(&self, action: Option<Action>) -> Result<Outcome, String> {
+        let membership = self.client.membership().number();
+        let (number, operation) = self.update(|state| {
+            let wants_spares = action.is_some() && state.has_use_for_spares();
+            state.abort_spares();
+            (state.sent, state.under_way) = (state.sent + 1, state.under_way + 1);
+            (state.sent, Operation { action, aborted: std::mem::take(&mut state.aborted), wants_spares })
+        });
+        let mut under_way = UnderWay { order: self, number, spares: Vec::new() };
+        let result = self.client.invoke(operation.encode_to_vec()).await.map_err(|error| error.to_string())?;
+        let outcome = Outcome::decode(result).map_err(|_| "the group is not a steeldb".to_owned())?;
+        let Outcome { master, term, commits, .. } = outcome;
+        under_way.spares.extend(outcome.spares.iter().map(|&transaction| Begun {
+            transaction,
+            master,
+            term,
+            membership,
+        }));
+        self.update(|state| state.commits = state.commits.max(commits));
+        Ok(outcome)
+    }
+
+    /// Opens a transaction by an operation of its own.
+    pub async fn begin(&self) -> Result<Begun, Failure> {
+        let membership = self.client.membership().number();
+        let outcome = self.invoke(Action::Begin(())).await.map_err(|why| Failure::new("08006", why))?;
+        if outcome.verdict() != Verdict::Done {
+            return Err(Failure::new(&outcome.code, "too many transactions are open; try again when some have ended"));
+        }
+        Ok(Begun { transaction: outcome.transaction, master: outcome.master, term: outcome.term, membership })
+    }
+
+    /// A transaction that is open already. With a doubt, it is of use only if `is_fresh` says so.
+    pub async fn spare(&self) -> Option<(Begun, Option<Doubt>)> {
+        let came_after = self.update(|state| {
+            state.is_busy = state.under_way > 0 || state.ended_at.is_some_and(|at| at.elapsed() < LINGER);
+            state.has_use_for_spares().then_some(state.sent)
+        })?;
+        // An ordered BEGIN would wait for these operations too.
+        self.state.subscribe().wait_for(|state| state.under_way == 0 || state.ended > came_after).await.ok()?;
+        let membership = self.client.membership().number();
+        self.update(|state| {
+            let spare = state.spares.pop_if(|spare| spare.membership == membership)?;
+            Some((spare, (state.ended <= came_after).then_some(Doubt { opened_by: state.ended })))
+        })
+    }
+
+    pub async fn is_fresh(&self, Begun { transaction, term, .. }: Begun, doubt: Doubt) -> bool {
+        let answer = self.client.query(IsFresh { transaction, term }.encode_to_vec()).await;
+        let is_fresh = answer.is_ok_and(|answer| bool::decode(answer) == Ok(true));
+        if !is_fresh && self.state.borrow().sent == doubt.opened_by {
+            self.update(|state| state.spoilt_at = Some(Instant::now()));
+        }
+        is_fresh
+    }
+
+    pub fn abort(&self, transaction: u64, delay: Duration) {
+        self.update(|state| state.aborted.push(transaction));
+        self.clean_up_after(delay);
+    }
+
+    /// Ends the spare and aborted transactions, unless another operation does so first.
+    fn clean_up_after(&self, delay: Duration) {
+        let is_untidy = |state: &State| !state.aborted.is_empty() || !state.spares.is_empty();
+        let Some(sent) = self.update(|state| is_untidy(state).then_some(state.sent)) else { return };
+        let (order, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
+        runtime.spawn(async move {
+            tokio::time::sleep(delay).await;
+            if order.update(|state| state.sent == sent && is_untidy(state)) {
+                let _ = order.send(None).await;
+            }
+        });
+    }
+
+    /// Wakes nobody: only the end of an operation is waited for.
+    fn update<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = T::default();
+        self.state.send_if_modified(|state| {
+            result = change(state);
+            false
+        });
+        result
+    }
+}
