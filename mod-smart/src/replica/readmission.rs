@@ -209,6 +209,7 @@ impl Replica {
         }
         let is_reborn = self.readmission.is_reborn(sender);
         // Whoever has voted has probed before, so the journal's probes make up for the senders that a restart forgets.
+        // Replicas that began as voting never probed, but the others among them vouch for nobody: see `spoke_before`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let reply = ProbeReply {
             nonce,
@@ -227,11 +228,11 @@ impl Replica {
     /// Whether a leader must hold back the first proposal of a new group. A replica that votes for it and restarts can
     /// vouch for nobody any more, so enough members must be able to go on without those that are still non-voting.
     pub(super) fn awaits_founders(&self) -> bool {
-        if self.delivered.0 > 0 || !self.readmission.was_silent || !self.view.has_writes() {
+        if self.delivered.0 > 0 || !self.readmission.was_silent || self.view.is_decided_by_all_correct() {
             return false;
         }
         let voting = self.readmission.seen_voting.iter().chain([self.me]).collect();
-        !(self.view.is_quorum(voting) && self.view.is_all_correct(voting))
+        !self.view.is_all_correct(voting)
     }
 
     /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the

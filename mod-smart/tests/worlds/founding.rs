@@ -242,3 +242,35 @@ fn a_new_group_begins_whenever_its_members_restart() {
         assert!(world.run_until(30 * SECOND, has_begun), "{:?}, seed {seed}", view.fault_model());
     }
 }
+
+/// With weights two of four are a quorum, but a regency begins only with three.
+#[test]
+fn a_new_crash_only_group_with_weights_goes_on_although_its_first_voters_restart_and_change_the_leader() {
+    let view = View::crash_only_weighted(GROUP, 1, 1, [ReplicaId(0)].into_iter().collect()).unwrap();
+    let mut world = World::empty(view, limits(), 1);
+    // Replicas 2 and 3 do not hear each other, so only 0 and 1 have all replies.
+    world.cut = [(2, 3), (3, 2)].map(|(from, to)| (ReplicaId(from), ReplicaId(to))).into();
+    (0..4).for_each(|node| world.start_silent(node));
+    world.run(Duration::from_millis(50));
+    assert_eq!([0, 1, 2, 3].map(|node| world.replica(node).is_silent()), [false, false, true, true]);
+    load(&mut world, 1..=2);
+    // Each of the two asks for another leader while the other is down.
+    world.crash(0);
+    load(&mut world, 3..=4);
+    world.run(3 * SECOND);
+    world.crash(1);
+    world.restart(0);
+    load(&mut world, 3..=4);
+    world.run(3 * SECOND);
+    world.restart(1);
+    world.run(SECOND);
+    for node in [2, 3] {
+        world.crash(node);
+        world.restart(node);
+    }
+    world.cut.clear();
+    load(&mut world, 1..=8);
+    let has_all = |world: &World| (0..4).all(|node| world.delivered(node).len() == 8);
+    assert!(world.run_until(30 * SECOND, has_all), "{:?}", [0, 1, 2, 3].map(|node| world.replica(node).is_silent()));
+    world.check_safety();
+}
