@@ -192,6 +192,19 @@ mod tests {
     }
 
     #[test]
+    fn only_an_empty_journal_is_begun_as_new() {
+        let (empty, whole, damaged) = (MemDisk::default(), written(), written());
+        let mut bytes = damaged.content("journal-000000.log").unwrap();
+        bytes[90] ^= 1;
+        damaged.plant("journal-000000.log", &bytes);
+        for disk in [&empty, &empty, &whole, &damaged] {
+            begin_as_new(&(Arc::new(disk.clone()) as Arc<dyn Disk>), GROUP, JournalOptions::default()).unwrap();
+        }
+        assert_eq!((use_of(&empty, None), use_of(&whole, None)), (Ok(1), Ok(3)));
+        assert!(matches!(use_of(&damaged, None), Err(Unusable::Damaged(_))));
+    }
+
+    #[test]
     fn a_journal_that_holds_nothing_is_like_none() {
         let disk = MemDisk::default();
         assert_eq!(use_of(&disk, None), Err(Unusable::Empty));
