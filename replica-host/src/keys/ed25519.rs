@@ -6,11 +6,12 @@
 
 mod multiples;
 mod prepared_key;
+mod tables;
 #[cfg(test)]
 mod tests;
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
@@ -18,6 +19,7 @@ use mod_smart::Signature;
 use quick_cache::sync::Cache;
 
 use self::prepared_key::PreparedKey;
+use self::tables::Tables;
 
 /// Whose key it is. Anyone can invent frontends, so they do not compete with members for tables.
 #[derive(Clone, Copy, Debug)]
@@ -33,12 +35,22 @@ pub(super) fn verify(owner: Owner, key: &[u8; 32], message: &[u8], signature: &S
 }
 
 /// The tables of a process, for all its groups.
-#[derive(Default)]
 struct Verifier {
     members: FrequentKeys,
     frontends: FrequentKeys,
     acceptances: AtomicU32,
     has_disagreed: AtomicBool,
+}
+
+impl Default for Verifier {
+    fn default() -> Self {
+        Self {
+            members: FrequentKeys::new(SMALL_TABLES_OF_MEMBERS_MAX),
+            frontends: FrequentKeys::new(SMALL_TABLES_OF_FRONTENDS_MAX),
+            acceptances: AtomicU32::new(0),
+            has_disagreed: AtomicBool::new(false),
+        }
+    }
 }
 
 impl Verifier {
@@ -50,7 +62,7 @@ impl Verifier {
             Owner::Member => &self.members,
             Owner::Frontend => &self.frontends,
         };
-        let by_table = keys.prepared.get(key).map(|prepared| prepared.verify(message, signature));
+        let by_table = keys.verify(key, message, signature);
         if by_table == Some(true) && !self.acceptances.fetch_add(1, Relaxed).is_multiple_of(ACCEPTANCES_PER_CHECK) {
             return true;
         }
@@ -72,38 +84,62 @@ fn verify_by_library(key: &[u8; 32], message: &[u8], signature: &Signature) -> b
     UnparsedPublicKey::new(&ED25519, key).verify(message, &signature.0).is_ok()
 }
 
-/// Decides which keys have a table. Both caches evict new entries first (S3-FIFO), so frequent signers stay.
+/// Decides which keys have a table. A key gets a small one soon, and a large one if it goes on signing.
 struct FrequentKeys {
-    prepared: Cache<[u8; 32], Arc<PreparedKey>>,
-    /// Valid signatures that were verified without a table.
+    large: Tables<LARGE_BITS>,
+    small: Tables<SMALL_BITS>,
+    /// Valid signatures that were verified without a large table. New entries are evicted first (S3-FIFO).
     counts: Cache<[u8; 32], Arc<AtomicU32>>,
+    verifications: AtomicU64,
 }
 
 impl FrequentKeys {
+    fn new(small_tables_max: usize) -> Self {
+        Self {
+            large: Tables::new(LARGE_TABLES_MAX),
+            small: Tables::new(small_tables_max),
+            counts: Cache::new(COUNTED_KEYS_MAX),
+            verifications: AtomicU64::new(0),
+        }
+    }
+
+    /// The verdict of the key's table, if it has one.
+    fn verify(&self, key: &[u8; 32], message: &[u8], signature: &Signature) -> Option<bool> {
+        let now = self.verifications.fetch_add(1, Relaxed);
+        if let Some(prepared) = self.large.get(key, now) {
+            return Some(prepared.verify(message, signature));
+        }
+        let is_good = self.small.get(key, now)?.verify(message, signature);
+        if is_good {
+            self.count(key);
+        }
+        Some(is_good)
+    }
+
     fn count(&self, key: &[u8; 32]) {
         let Some(count) = self.counts.get(key) else {
             return self.counts.insert(*key, Arc::new(AtomicU32::new(1)));
         };
-        // Each count is seen by one thread, so one makes the table. A key that lost it must reach the count again.
-        if count.fetch_add(1, Relaxed).wrapping_add(1).is_multiple_of(SIGNATURES_BEFORE_TABLE)
-            && let Some(prepared) = PreparedKey::new(key)
-        {
-            self.prepared.insert(*key, Arc::new(prepared));
+        // Each count is seen by one thread, so one makes the table.
+        let (count, now) = (count.fetch_add(1, Relaxed).wrapping_add(1), self.verifications.load(Relaxed));
+        if count.is_multiple_of(SIGNATURES_BEFORE_LARGE_TABLE) && self.large.offer(key, now, || PreparedKey::new(key)) {
+            self.small.remove(key);
+        } else if count.is_multiple_of(SIGNATURES_BEFORE_SMALL_TABLE) && self.small.get(key, now).is_none() {
+            self.small.offer(key, now, || PreparedKey::new(key));
         }
     }
 }
 
-impl Default for FrequentKeys {
-    fn default() -> Self {
-        Self { prepared: Cache::new(PREPARED_KEYS_MAX), counts: Cache::new(COUNTED_KEYS_MAX) }
-    }
-}
-
-/// Tables for each kind of owner, 296 KiB each. A member has one vote key for all groups that pin the same key.
-const PREPARED_KEYS_MAX: usize = 64;
+/// A large table has 296 KiB, and a small one 64 KiB.
+const LARGE_BITS: usize = 7;
+const SMALL_BITS: usize = 4;
+/// For each kind of owner. A member has one vote key for all groups that pin the same key.
+const LARGE_TABLES_MAX: usize = 64;
+const SMALL_TABLES_OF_MEMBERS_MAX: usize = 64;
+const SMALL_TABLES_OF_FRONTENDS_MAX: usize = 2048;
 /// Counts for each kind of owner, about 100 bytes each.
 const COUNTED_KEYS_MAX: usize = 4096;
-/// A table costs as much as a dozen verifications, so a key that always loses its table costs a tenth more than
-/// without.
-const SIGNATURES_BEFORE_TABLE: u32 = 128;
+/// A large table costs as much as a dozen verifications without one, and a small table as three.
+const SIGNATURES_BEFORE_LARGE_TABLE: u32 = 128;
+const SIGNATURES_BEFORE_SMALL_TABLE: u32 = 16;
 const ACCEPTANCES_PER_CHECK: u32 = 256;

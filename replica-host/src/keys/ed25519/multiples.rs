@@ -12,6 +12,13 @@ pub(super) struct Multiples<const BITS: usize>(Box<[Entry]>);
 #[repr(align(64))]
 struct Entry(Point);
 
+/// An entry that has not been read yet, and its sign.
+pub(super) struct Summand<'a> {
+    point: &'a Point,
+    /// All ones if it is subtracted. A branch on the sign would be mispredicted half of the time.
+    negation: u32,
+}
+
 impl<const BITS: usize> Multiples<BITS> {
     /// A scalar has 253 bits, and the last carry needs one more.
     pub(super) const ROWS: usize = 254_usize.div_ceil(BITS);
@@ -31,7 +38,7 @@ impl<const BITS: usize> Multiples<BITS> {
     }
 
     /// At most [`Self::ROWS`] points whose sum is `factor` times the point.
-    pub(super) fn summands(&self, factor: Scalar) -> impl Iterator<Item = Point> {
+    pub(super) fn summands(&self, factor: Scalar) -> impl Iterator<Item = Summand<'_>> {
         let (octets, mut carry) = (factor.encode(), 0);
         self.0.chunks_exact(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
             let octet = |at: usize| usize::from(octets.get(row * BITS / 8 + at).copied().unwrap_or(0));
@@ -39,10 +46,18 @@ impl<const BITS: usize> Multiples<BITS> {
             let digit = bits % (2 * Self::ROW_LENGTH) + carry;
             carry = usize::from(digit > Self::ROW_LENGTH);
             let magnitude = digit.min(2 * Self::ROW_LENGTH - digit);
-            // Zero has no entry. A branch on the sign would be mispredicted half of the time.
-            let mut summand = multiples[magnitude.checked_sub(1)?].0;
-            summand.set_condneg((carry as u32).wrapping_neg());
-            Some(summand)
+            // Zero has no entry.
+            Some(Summand { point: &multiples[magnitude.checked_sub(1)?].0, negation: (carry as u32).wrapping_neg() })
         })
     }
+}
+
+/// Adds them up.
+pub(super) fn sum(summands: &[Summand<'_>]) -> Point {
+    // The entries are read in a loop that does nothing else, so that many of their cache misses overlap.
+    let mut points: Vec<Point> = summands.iter().map(|summand| *summand.point).collect();
+    points.iter_mut().zip(summands).for_each(|(point, summand)| point.set_condneg(summand.negation));
+    let mut sum = points.pop().unwrap_or(Point::NEUTRAL);
+    points.iter().for_each(|point| sum += point);
+    sum
 }

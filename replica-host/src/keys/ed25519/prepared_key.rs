@@ -10,15 +10,15 @@ use crrl::ed25519::{Point, Scalar};
 use mod_smart::Signature;
 use sha2::{Digest as _, Sha512};
 
-use super::multiples::Multiples;
+use super::multiples::{Multiples, sum};
 
-/// A public key with the multiples of `-A`.
-pub(super) struct PreparedKey {
+/// A public key with the multiples of `-A`, for digits of `BITS` bits.
+pub(super) struct PreparedKey<const BITS: usize> {
     octets: [u8; 32],
-    opposite: KeyMultiples,
+    opposite: Multiples<BITS>,
 }
 
-impl PreparedKey {
+impl<const BITS: usize> PreparedKey<BITS> {
     /// None unless the octets are the canonical encoding of a point of prime order.
     pub(super) fn new(octets: &[u8; 32]) -> Option<Self> {
         let point = Point::decode(octets)?;
@@ -32,19 +32,14 @@ impl PreparedKey {
             return false;
         };
         let k = Sha512::new().chain_update(r).chain_update(self.octets).chain_update(message).finalize();
-        // All entries are read before any is added, so that their cache misses overlap.
-        let mut summands = Vec::with_capacity(BaseMultiples::ROWS + KeyMultiples::ROWS);
+        let mut summands = Vec::with_capacity(BaseMultiples::ROWS + Multiples::<BITS>::ROWS);
         summands.extend(BASE_POINT.summands(s));
         summands.extend(self.opposite.summands(Scalar::decode_reduce(&k)));
-        let mut sum = summands.pop().unwrap_or(Point::NEUTRAL);
-        summands.iter().for_each(|summand| sum += summand);
         // Zeros encode a point outside the subgroup. Only broken arithmetic gives them, whatever the message.
-        sum.encode() == r && r != [0; 32]
+        sum(&summands).encode() == r && r != [0; 32]
     }
 }
 
-/// 296 KiB.
-type KeyMultiples = Multiples<7>;
 /// 1.6 MiB.
 type BaseMultiples = Multiples<10>;
 

@@ -6,7 +6,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use crrl::ed25519::{Point, Scalar};
 use sha2::{Digest as _, Sha512};
 
-use super::multiples::Multiples;
+use super::multiples::{Multiples, sum};
 use super::*;
 
 /// Scalars without any pattern, the same in every run.
@@ -26,9 +26,16 @@ fn signed(number: u32, message: &[u8]) -> ([u8; 32], Signature) {
     (pair.public_key().as_ref().try_into().unwrap(), Signature(pair.sign(message).as_ref().try_into().unwrap()))
 }
 
-/// The verdict of the table, which has to be the library's.
-fn verdict((key, prepared): (&[u8; 32], &PreparedKey), message: &[u8], signature: &Signature) -> bool {
-    let is_good = prepared.verify(message, signature);
+type Both = (PreparedKey<LARGE_BITS>, PreparedKey<SMALL_BITS>);
+
+fn prepare(key: &[u8; 32]) -> Both {
+    (PreparedKey::new(key).unwrap(), PreparedKey::new(key).unwrap())
+}
+
+/// The verdict of the tables, which has to be the library's.
+fn verdict((key, (large, small)): (&[u8; 32], &Both), message: &[u8], signature: &Signature) -> bool {
+    let is_good = large.verify(message, signature);
+    assert_eq!(is_good, small.verify(message, signature));
     assert_eq!(is_good, verify_by_library(key, message, signature), "{key:02x?} {message:02x?} {:02x?}", signature.0);
     is_good
 }
@@ -53,7 +60,7 @@ fn misspelled() -> Vec<[u8; 32]> {
 fn ordinary_signatures_hold_and_none_with_one_bit_changed() {
     for number in 0..8 {
         let key = signed(number, b"").0;
-        let prepared = PreparedKey::new(&key).unwrap();
+        let prepared = prepare(&key);
         for length in 0..256 {
             let message = vec![number as u8; length];
             let mut signature = signed(number, &message).1;
@@ -69,7 +76,7 @@ fn ordinary_signatures_hold_and_none_with_one_bit_changed() {
 fn s_must_be_reduced_and_r_must_be_the_very_bytes() {
     let (secret, nonce) = (scalar(0), scalar(1));
     let key = Point::mulgen(&secret).encode();
-    let prepared = PreparedKey::new(&key).unwrap();
+    let prepared = prepare(&key);
     let holds = |r, nonce| verdict((&key, &prepared), b"vote", &sign(&key, secret, (r, nonce), b"vote"));
     for (at, small) in torsion().into_iter().enumerate() {
         // The equation with the cofactor holds for all of these.
@@ -96,7 +103,7 @@ fn unusual_keys_are_left_to_the_library_however_often_they_sign() {
     let unusual = small.chain(mixed).chain(misspelled().into_iter().map(|key| (key, Scalar::ZERO)));
     let (verifier, mut accepted) = (Verifier::default(), 0);
     for (key, secret) in unusual {
-        (0..SIGNATURES_BEFORE_TABLE).for_each(|_| verifier.members.count(&key));
+        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.members.count(&key));
         for message in 0..16 {
             let signature = sign(&key, secret, (Point::mulgen(&nonce).encode(), nonce), &[message]);
             let is_good = verifier.verify(Owner::Member, &key, &[message], &signature);
@@ -104,7 +111,7 @@ fn unusual_keys_are_left_to_the_library_however_often_they_sign() {
             accepted += usize::from(is_good);
         }
     }
-    assert!(accepted > 16 && verifier.members.prepared.is_empty(), "{accepted}");
+    assert!(accepted > 16 && verifier.members.large.len() + verifier.members.small.len() == 0, "{accepted}");
 }
 
 #[test]
@@ -115,29 +122,40 @@ fn digits_carry_correctly() {
         let half = Scalar::from_u64(1 << (BITS - 1));
         let halves = (1..252 / BITS).fold(half, |sum, _| sum * (half + half) + half);
         for factor in powers.chain([halves]).flat_map(|one| [one, one - Scalar::ONE, one + Scalar::ONE, -one]) {
-            let sum = multiples.summands(factor).fold(Point::NEUTRAL, |sum, summand| sum + summand);
+            let sum = sum(&multiples.summands(factor).collect::<Vec<_>>());
             assert_eq!(sum.encode(), Point::mulgen(&factor).encode(), "{:02x?}", factor.encode());
         }
     }
-    check::<7>();
+    check::<SMALL_BITS>();
+    check::<LARGE_BITS>();
     check::<10>();
 }
 
 #[test]
 fn only_valid_signatures_earn_a_table_and_invented_frontends_displace_no_member() {
     let (verifier, (key, signature)) = (Verifier::default(), signed(0, b"vote"));
-    for _ in 0..SIGNATURES_BEFORE_TABLE {
+    let tables = |keys: &FrequentKeys| (keys.small.len(), keys.large.len());
+    for valid in 0..SIGNATURES_BEFORE_LARGE_TABLE {
         assert!(!verifier.verify(Owner::Member, &key, b"another", &signature));
-        assert!(verifier.members.prepared.is_empty());
+        assert_eq!(tables(&verifier.members), (usize::from(valid >= SIGNATURES_BEFORE_SMALL_TABLE), 0));
         assert!(verifier.verify(Owner::Member, &key, b"vote", &signature));
     }
-    for number in 1..2 * PREPARED_KEYS_MAX as u32 {
+    for number in 1..=LARGE_TABLES_MAX as u32 + 3 {
         let invented = signed(number, b"").0;
-        (0..SIGNATURES_BEFORE_TABLE).for_each(|_| verifier.frontends.count(&invented));
+        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.frontends.count(&invented));
     }
-    assert!((PREPARED_KEYS_MAX / 2..=PREPARED_KEYS_MAX).contains(&verifier.frontends.prepared.len()));
-    assert!(verifier.verify(Owner::Member, &key, b"vote", &signature));
-    assert_eq!((verifier.acceptances.load(Relaxed), verifier.has_disagreed.load(Relaxed)), (1, false));
+    assert_eq!((tables(&verifier.members), tables(&verifier.frontends)), ((0, 1), (3, LARGE_TABLES_MAX)));
+    assert!(verifier.verify(Owner::Member, &key, b"vote", &signature) && !verifier.has_disagreed.load(Relaxed));
+}
+
+#[test]
+fn only_a_silent_key_loses_its_table_to_another() {
+    let (tables, keys) = (Tables::<SMALL_BITS>::new(2), [0, 1, 2].map(|number| signed(number, b"").0));
+    assert!(keys[..2].iter().all(|key| tables.offer(key, 0, || PreparedKey::new(key))));
+    assert!(tables.get(&keys[0], 1).is_some());
+    assert!(!tables.offer(&keys[2], tables::SILENCE - 1, || panic!("a table without room")));
+    assert!(tables.offer(&keys[2], tables::SILENCE, || PreparedKey::new(&keys[2])));
+    assert_eq!(keys.map(|key| tables.get(&key, tables::SILENCE).is_some()), [true, false, true]);
 }
 
 #[test]
@@ -145,7 +163,7 @@ fn a_wrong_table_is_overruled_and_ends_the_use_of_tables() {
     let ((key, own), (other, foreign)) = (signed(0, b"vote"), signed(1, b"vote"));
     for (first, is_good) in [(&own, true), (&foreign, false)] {
         let verifier = Verifier::default();
-        verifier.members.prepared.insert(key, Arc::new(PreparedKey::new(&other).unwrap()));
+        verifier.members.large.offer(&key, 0, || PreparedKey::new(&other));
         assert_eq!(verifier.verify(Owner::Member, &key, b"vote", first), is_good);
         assert!(verifier.has_disagreed.load(Relaxed));
         assert!((0..3).all(|_| !verifier.verify(Owner::Member, &key, b"vote", &foreign)));
