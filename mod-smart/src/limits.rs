@@ -52,7 +52,8 @@ pub const SESSION_LEAP_MAX: u64 = 1 << 52;
 /// How far a session number may exceed [`SESSION_LEAP_MAX`], or the floor if that is higher: a minute.
 pub const SESSION_STEP_MAX: u64 = 60_000_000;
 
-/// Most clients in the replicated state. Another one evicts the client that has been inactive for the most instances.
+/// Most clients in the replicated state, unless the [view](crate::View::with_clients_max) says otherwise. Another one
+/// evicts the client that has been inactive for the most instances.
 pub const CLIENTS_MAX: usize = 1024;
 
 /// The configurable limits of a replica. The defaults are those of `docs/internals/protocol.md#defaults`.

@@ -42,6 +42,7 @@ pub struct View {
     quorum: Weight,
     /// Every member once: the leaders of the first `n` regencies.
     leaders: Vec<ReplicaId>,
+    clients_max: usize,
 }
 
 /// Most replicas a view can have; a [`Voters`] set is a bit mask of this width.
@@ -135,7 +136,15 @@ impl View {
 
     fn of_weights(group: GroupId, model: FaultModel, weights: Vec<Weight>, faults: usize, quorum: usize) -> Self {
         let leaders = (0..weights.len() as u16).map(ReplicaId).collect();
-        Self { group, model, weights, faults, quorum: Weight(quorum as u32), leaders }
+        Self {
+            group,
+            model,
+            weights,
+            faults,
+            quorum: Weight(quorum as u32),
+            leaders,
+            clients_max: crate::limits::CLIENTS_MAX,
+        }
     }
 
     /// The same view with another order of leaders: these first, and then the others in the order of the view.
@@ -152,6 +161,18 @@ impl View {
         let rest = self.replicas().filter(|&replica| !named.contains(replica));
         self.leaders = first.iter().copied().chain(rest).collect();
         Ok(self)
+    }
+
+    /// The same view for a group that keeps the sessions of so many clients, and never of fewer than
+    /// [`CLIENTS_MAX`](crate::limits::CLIENTS_MAX). The number shapes the replicated state, so it never changes.
+    #[must_use]
+    pub fn with_clients_max(mut self, clients_max: usize) -> Self {
+        self.clients_max = clients_max.max(crate::limits::CLIENTS_MAX);
+        self
+    }
+
+    pub(crate) const fn clients_max(&self) -> usize {
+        self.clients_max
     }
 
     /// The id of the ordering group.

@@ -91,7 +91,7 @@ impl Replica {
         assert!(limits.batch_requests_max <= crate::limits::BATCH_REQUESTS_MAX);
         assert!(limits.instances_open_max <= crate::limits::INSTANCES_OPEN_MAX as u64);
         Self {
-            sessions: Sessions::new(limits.session_window),
+            sessions: Sessions::with_room(limits.session_window, view.clients_max()),
             pending: Pending::new(me, limits.instances_open_max),
             me,
             view,

@@ -26,6 +26,7 @@ pub struct Sessions {
     /// The greatest session of any evicted client.
     floor: SessionId,
     width: u64,
+    clients_max: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,7 +61,11 @@ impl Sessions {
     /// No client yet; windows of this width.
     #[must_use]
     pub const fn new(width: u64) -> Self {
-        Self { clients: BTreeMap::new(), activity: BTreeSet::new(), floor: SessionId(0), width }
+        Self::with_room(width, CLIENTS_MAX)
+    }
+
+    pub(crate) const fn with_room(width: u64, clients_max: usize) -> Self {
+        Self { clients: BTreeMap::new(), activity: BTreeSet::new(), floor: SessionId(0), width, clients_max }
     }
 
     /// Whether a request with this id can be ordered, and if not, why.
@@ -96,7 +101,7 @@ impl Sessions {
         }
         match self.clients.get(&id.client) {
             Some(client) => client.open.len() >= SESSIONS_MAX && !client.open.contains_key(&id.session),
-            None => self.clients.len() >= CLIENTS_MAX,
+            None => self.clients.len() >= self.clients_max,
         }
     }
 
@@ -140,7 +145,7 @@ impl Sessions {
     }
 
     fn make_room(&mut self, newcomer: Client) {
-        if self.clients.contains_key(&newcomer) || self.clients.len() < CLIENTS_MAX {
+        if self.clients.contains_key(&newcomer) || self.clients.len() < self.clients_max {
             return;
         }
         let silent = self.activity.pop_first();
@@ -179,13 +184,17 @@ impl Sessions {
     /// # Errors
     /// The bytes are not such a state.
     pub fn decode(bytes: Bytes, width: u64) -> Result<Self, CodecError> {
+        Self::decode_with_room(bytes, width, CLIENTS_MAX)
+    }
+
+    pub(crate) fn decode_with_room(bytes: Bytes, width: u64, clients_max: usize) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let floor = SessionId(reader.u64()?);
-        let clients = reader.list(CLIENTS_MAX, 20, |reader| Ok((Client::read(reader)?, decode_client(reader)?)))?;
+        let clients = reader.list(clients_max, 20, |reader| Ok((Client::read(reader)?, decode_client(reader)?)))?;
         reader.finish()?;
         ascending(clients.iter().map(|(client, _)| client))?;
         let activity = clients.iter().map(|(id, client)| (client.active, *id)).collect();
-        Ok(Self { clients: clients.into_iter().collect(), activity, floor, width })
+        Ok(Self { clients: clients.into_iter().collect(), activity, floor, width, clients_max })
     }
 }
 
@@ -264,6 +273,17 @@ mod tests {
         }
         assert_eq!(sessions.state_of(client(0)), RequestState::Ended, "the silent one was forgotten");
         assert_eq!(sessions.state_of(client(1)), RequestState::Ordered);
+    }
+
+    #[test]
+    fn a_group_with_more_room_forgets_later_also_after_a_checkpoint() {
+        let (room, mut sessions) = (CLIENTS_MAX + 2, Sessions::with_room(4, CLIENTS_MAX + 2));
+        let client = |n: usize| RequestId { client: Client::Replica(ReplicaId(n as u16)), ..id(n as u64 + 1, 1) };
+        assert!((0..room).all(|n| sessions.order(client(n), InstanceId(n as u64 + 1))));
+        let mut sessions = Sessions::decode_with_room(sessions.encode(), 4, room).unwrap();
+        assert_eq!(sessions.state_of(client(0)), RequestState::Ordered);
+        assert!(sessions.ends_another(client(room)) && sessions.order(client(room), InstanceId(9999)));
+        assert_eq!(sessions.state_of(client(0)), RequestState::Ended);
     }
 
     /// One client uses a session number from the end of the range, or has a clock set to 2099. Then it uses enough

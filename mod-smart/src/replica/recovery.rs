@@ -99,8 +99,8 @@ impl Recovered {
         let mut replica = Replica::new(me, view, limits);
         if let Some(Restored { instance, sessions, manifest, stable, older }) = checkpoint {
             let width = replica.limits.session_window;
-            replica.sessions =
-                Sessions::decode(sessions, width).map_err(|error| RecoveryError::Checkpoint(instance, error))?;
+            replica.sessions = Sessions::decode_with_room(sessions, width, replica.view.clients_max())
+                .map_err(|error| RecoveryError::Checkpoint(instance, error))?;
             replica.delivered = instance;
             replica.pending.ordered.delivered(instance);
             for (instance, manifest) in older {

@@ -191,7 +191,11 @@ impl Replica {
             return;
         }
         let Ok((sessions, pieces)) = split_chunks(chunks) else { return };
-        let Ok(windows) = Sessions::decode(sessions.clone(), self.limits.session_window) else { return };
+        let Ok(windows) =
+            Sessions::decode_with_room(sessions.clone(), self.limits.session_window, self.view.clients_max())
+        else {
+            return;
+        };
         self.retract(actions);
         self.ahead = super::tentative::Ahead::default();
         self.transfer.installing = Some(Installing { checkpoint: checkpoint.clone(), manifest, sessions: windows });
