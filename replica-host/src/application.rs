@@ -120,4 +120,10 @@ pub enum Rejection {
 pub trait Clients: Debug + Send + Sync + 'static {
     /// Tells a client whether its request is held. Must not block: a client that misses an answer asks again.
     fn answer(&self, id: RequestId, digest: Digest, answer: Answer);
+
+    /// Whether frontends wait for [`Answer::Held`]. If not they get none, and their requests reach the disk together
+    /// with the next vote, which saves syncs.
+    fn need_acknowledgements(&self) -> bool {
+        true
+    }
 }

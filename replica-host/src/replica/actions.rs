@@ -112,6 +112,57 @@ impl LastDecision {
     }
 }
 
+/// Records that nothing waits for, where no client waits for [`Answer::Held`]: new requests, and the last decision.
+///
+/// They are written, in their order, before the next action other than a delivery, which is a vote as a rule. So
+/// requests cost no syncs of their own. A crash before that is like one before a slow sync, which a delivery does not
+/// wait for either.
+#[derive(Debug, Default)]
+pub struct Unacknowledged {
+    records: Vec<Action>,
+    bytes: usize,
+    has_decision: bool,
+}
+
+impl Unacknowledged {
+    /// Gives the actions of a step without the acknowledgements to frontends, and keeps the records that may wait.
+    #[must_use]
+    pub fn defer(&mut self, actions: Vec<Action>) -> Vec<Action> {
+        let is_acknowledgement = |action: &Action| {
+            matches!(action, Action::Answer(RequestId { client: Client::Frontend(_), .. }, _, Answer::Held))
+        };
+        let (mut due, mut actions) = (Vec::new(), actions.into_iter().peekable());
+        while let Some(action) = actions.next() {
+            match &action {
+                // A body without an acknowledgement is written for a batch, or again before a truncation.
+                Action::Persist(Record::Body(request)) if actions.peek().is_some_and(is_acknowledgement) => {
+                    self.bytes += request.bytes().len();
+                    self.records.push(action);
+                }
+                Action::Persist(Record::Decided(_)) => {
+                    self.has_decision = true;
+                    self.records.push(action);
+                }
+                Action::Deliver(_) if !self.has_decision => due.push(action),
+                _ if is_acknowledgement(&action) => {}
+                _ => due.extend(self.take().into_iter().chain([action])),
+            }
+        }
+        if self.bytes > UNACKNOWLEDGED_BYTES_MAX {
+            due.extend(self.take());
+        }
+        due
+    }
+
+    /// The records that are kept.
+    pub fn take(&mut self) -> Vec<Action> {
+        std::mem::take(self).records
+    }
+}
+
+/// More bytes of requests are written at once, so that the vote for them need not wait as long.
+const UNACKNOWLEDGED_BYTES_MAX: usize = 1 << 20;
+
 /// The instance in which this action casts an ACCEPT, if it does.
 #[must_use]
 pub fn accepted_in(action: &Action) -> Option<InstanceId> {
@@ -226,6 +277,26 @@ mod tests {
         for kept_as_it_is in [vec![voted(), decided()], vec![decided(), other()], vec![voted()], vec![other()]] {
             assert_eq!(last.defer(kept_as_it_is.clone()), kept_as_it_is);
         }
+    }
+
+    #[test]
+    fn unacknowledged_requests_wait_in_order_for_any_action_but_a_delivery() {
+        let key = crate::keys::frontend::FrontendKey::generate().unwrap();
+        let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(1), sequence: NO_REQUEST };
+        let body_of = |bytes| Request { id, body: vec![0; bytes].into() }.seal(GroupId([0; 32]), &key);
+        let body = |bytes| Action::Persist(Record::Body(body_of(bytes)));
+        let held = || Action::Answer(id, Digest([0; 32]), Answer::Held);
+        let (decided, mut kept) = (record_of_a_decision(), Unacknowledged::default());
+        let Action::Persist(Record::Decided(record)) = decided.clone() else { panic!() };
+        let proof = record.proof;
+        let (instance, epoch) = (proof.instance(), proof.epoch());
+        let deliver = Action::Deliver(mod_smart::Decision { instance, epoch, proof, requests: Vec::new(), skipped: 0 });
+        assert_eq!(kept.defer(vec![body(1), held(), deliver.clone(), decided.clone()]), std::slice::from_ref(&deliver));
+        assert_eq!(kept.defer(vec![body(2), held(), held()]), []);
+        assert_eq!(kept.defer(vec![deliver.clone()]), [body(1), decided, body(2), deliver]);
+        assert_eq!(kept.defer(vec![body(1), held(), Action::Retract]), [body(1), Action::Retract]);
+        assert_eq!(kept.defer(vec![body(3)]), [body(3)], "a vote may rest on it");
+        assert_eq!(kept.defer(vec![body(UNACKNOWLEDGED_BYTES_MAX), held()]).len(), 1);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use mod_smart::{
 };
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::journal::Journal;
-use replica_host::replica::actions::{LastDecision, Links, Peers, accepted_in, name_open_sessions, split};
+use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, name_open_sessions, split};
 use replica_host::replica::own_requests::OwnRequests;
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;
@@ -54,7 +54,7 @@ pub(super) struct Work {
     /// What waits for the disk, and what the disk works on.
     waiting: VecDeque<Batch>,
     pub syncing: Vec<Batch>,
-    last_decision: LastDecision,
+    unacknowledged: Unacknowledged,
     allowances: BTreeMap<ReplicaId, Allowance>,
     is_saving: bool,
     /// The state for the checkpoint that is due.
@@ -74,7 +74,7 @@ pub(super) struct Work {
 
 impl Hosted {
     pub fn enqueue(&mut self, actions: Vec<Action>) {
-        self.work.waiting.extend(split(self.work.last_decision.defer(actions)).into_iter().flatten());
+        self.work.waiting.extend(split(self.work.unacknowledged.defer(actions)).into_iter().flatten());
     }
 
     /// Whether it votes, and would after a restart.
