@@ -14,6 +14,7 @@ mod group;
 mod inquiries;
 mod listening;
 mod peers;
+mod questions;
 mod session;
 mod shared;
 mod store;

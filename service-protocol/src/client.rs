@@ -1,7 +1,8 @@
-//! The client's side of the protocol: it sends to all members, and believes what enough of them answer alike.
+//! The client's side of the protocol: it sends to the members, and believes what enough of them answer alike.
 
 mod calls;
 mod queries;
+mod responders;
 
 use std::time::Duration;
 
@@ -65,11 +66,11 @@ impl Client {
     pub fn new(membership: Membership, credentials: Credentials) -> Self {
         Self {
             successor: Successor::of(membership.clone()),
-            membership,
             serving: Voters::NONE,
             progress: Tally::default(),
-            calls: Calls::new(credentials),
-            queries: Queries::default(),
+            queries: Queries::new(membership.view(), credentials.caller),
+            calls: Calls::new(membership.view(), credentials),
+            membership,
             ping_due: Time(0),
             outputs: Vec::new(),
         }
@@ -103,13 +104,14 @@ impl Client {
             return self.invoke(ticket, Operation::Query(operation));
         }
         let membership = self.membership.number();
-        self.queries.begin(now, ticket, operation.clone(), self.serving);
-        self.outputs.push(Output::Send(self.serving, ToMember::Query { membership, id: ticket, operation }));
+        let asked = self.queries.begin(now, self.membership.view(), self.serving, ticket, operation.clone());
+        self.outputs.push(Output::Send(asked, ToMember::Query { membership, id: ticket, operation }));
     }
 
     /// A link to this member has come up, and the host has sent its [`ToMember::Hello`].
     pub fn on_connected(&mut self, member: ReplicaId) {
         self.on_disconnected(member);
+        self.calls.on_connected(member);
         self.ping([member].into_iter().collect());
     }
 
@@ -122,9 +124,9 @@ impl Client {
     pub fn on_message(&mut self, now: Time, member: ReplicaId, message: ToClient) {
         let (view, number) = (self.membership.view(), self.membership.number());
         match message {
-            ToClient::Status(status) if status.membership == number => self.on_status(member, &status),
+            ToClient::Status(status) if status.membership == number => self.on_status(now, member, &status),
             ToClient::Reply { number, outcome } => {
-                self.calls.on_reply(view, member, number, outcome, &mut self.outputs)
+                self.calls.on_reply(now, view, member, (number, outcome), &mut self.outputs);
             }
             ToClient::SessionEnded { membership, lowest } if membership == number => {
                 self.calls.on_session_ended(view, member, lowest);
@@ -139,7 +141,7 @@ impl Client {
 
     /// Sends what is due, and returns what the host must do, in order.
     pub fn poll(&mut self, now: Time) -> Vec<Output> {
-        while let Some((ticket, operation)) = self.queries.take_due(now) {
+        for (ticket, operation) in self.queries.poll(now, &self.membership, self.serving, &mut self.outputs) {
             self.calls.push(ticket, Operation::Query(operation));
         }
         self.calls.poll(now, &self.membership, self.serving, &mut self.outputs);
@@ -161,12 +163,12 @@ impl Client {
         self.outputs.push(Output::Send(members, ping));
     }
 
-    fn on_status(&mut self, member: ReplicaId, status: &Status) {
+    fn on_status(&mut self, now: Time, member: ReplicaId, status: &Status) {
         self.progress.add(member, &status.calls);
         let executed = self.membership.view().highest_believable(self.progress.iter());
         self.calls.on_progress(executed.copied().unwrap_or_default());
         if let Some(next) = self.successor.on_status(member, status) {
-            self.move_to(next);
+            self.move_to(now, next);
         } else if !status.is_serving {
             self.on_disconnected(member);
         } else if self.serving.insert(member) {
@@ -174,12 +176,13 @@ impl Client {
         }
     }
 
-    fn move_to(&mut self, next: Membership) {
+    fn move_to(&mut self, now: Time, next: Membership) {
         (self.successor, self.serving, self.progress) = (Successor::of(next.clone()), Voters::NONE, Tally::default());
         self.membership = next.clone();
-        self.calls.on_moved();
+        self.calls.on_moved(now, next.view());
         // Their answers were those of other members.
-        while let Some((ticket, operation)) = self.queries.take_due(Time(u64::MAX)) {
+        let queries = std::mem::replace(&mut self.queries, Queries::new(next.view(), self.calls.caller()));
+        for (ticket, operation) in queries.into_open() {
             self.calls.push(ticket, Operation::Query(operation));
         }
         self.outputs.push(Output::Moved(next));

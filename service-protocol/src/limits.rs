@@ -15,6 +15,12 @@ pub const MESSAGE_BYTES_MAX: usize = CALL_BYTES_FULL + OPERATION_BYTES_MAX + (64
 /// Most callers whose last call is remembered. Another one evicts the caller that has been silent longest.
 pub const CALLERS_MAX: usize = 16 << 10;
 
+/// Most connections of clients to a member.
+pub const CONNECTIONS_MAX: usize = 4096;
+
+/// Most callers and members whose sessions the consensus keeps open, so that no caller that stays busy loses its own.
+pub const OPEN_SESSIONS_MAX: usize = CONNECTIONS_MAX + 256;
+
 /// Most bytes of remembered results. The oldest are forgotten first.
 pub const REMEMBERED_BYTES_MAX: usize = 64 << 20;
 

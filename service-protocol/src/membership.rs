@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::identity::PublicKey;
-use crate::limits::{KEYS_MAX, NAME_BYTES_MAX};
+use crate::limits::{KEYS_MAX, NAME_BYTES_MAX, OPEN_SESSIONS_MAX};
 
 /// One member of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,7 +264,8 @@ impl MembershipBuilder {
         self.write(&mut writer);
         let hash = Sha256::new().chain_update(b"replicated service group 1").chain_update(writer.finish());
         let view = self.ordering.view(GroupId(hash.finalize().into()), &ids);
-        Ok(Membership(Arc::new((self, view.map_err(|error| BadMembership(error.to_string()))?))))
+        let view = view.map_err(|error| BadMembership(error.to_string()))?;
+        Ok(Membership(Arc::new((self, view.with_clients_max(OPEN_SESSIONS_MAX)))))
     }
 
     fn check(&self) -> Result<(), String> {

@@ -28,6 +28,10 @@ pub enum ToMember {
     FetchManifest { membership: u64 },
     /// Asks for a chunk of that state.
     FetchChunk { membership: u64, index: u32 },
+    /// Asks the member to send replies on this connection only when they are asked for.
+    Unsubscribe,
+    /// Asks it to send each reply again, beginning with that to the call `awaited`, which may have been executed.
+    Subscribe { awaited: u64 },
 }
 
 /// A message of a member.
@@ -99,6 +103,8 @@ impl ToMember {
                 begin(7, membership);
                 writer.u32(*index);
             }
+            Self::Unsubscribe => begin(8, &0),
+            Self::Subscribe { awaited } => begin(9, awaited),
         }
         writer.finish()
     }
@@ -117,6 +123,8 @@ impl ToMember {
             (5, id) => Self::Ask { id, question: read_operation(reader)? },
             (6, membership) => Self::FetchManifest { membership },
             (7, membership) => Self::FetchChunk { membership, index: reader.u32()? },
+            (8, 0) => Self::Unsubscribe,
+            (9, awaited) => Self::Subscribe { awaited },
             (tag, _) => return Err(CodecError::Tag(tag)),
         };
         finish(reader, message)

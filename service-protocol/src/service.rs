@@ -15,7 +15,7 @@ use crate::membership::Membership;
 /// number or the order of a `HashMap`. Operations come from clients that may be malicious, so answer a bad one with an
 /// error in the result. A panic stops the member, and every other member at the same operation.
 ///
-/// The methods run on a thread of their own, so they may block.
+/// The methods run on a thread of their own, so they may block, unless [`Service::has_quick_queries`] says otherwise.
 pub trait Service: Send + 'static {
     /// Executes the next operation, and returns its result.
     fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes;
@@ -32,6 +32,12 @@ pub trait Service: Send + 'static {
     /// # Errors
     /// This version of the application cannot read the snapshot. The member stops.
     fn restore(&mut self, state: State) -> Result<(), BadState>;
+
+    /// Whether [`Service::query`] always returns within microseconds, as a look-up in memory does. It is then called on
+    /// the threads of the node's runtime while the service is idle, which saves two changes of thread.
+    fn has_quick_queries(&self) -> bool {
+        false
+    }
 }
 
 /// The circumstances of an operation, on which all members agree.

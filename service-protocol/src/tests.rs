@@ -3,6 +3,7 @@
 
 mod client;
 mod formats;
+mod responders;
 mod server;
 mod supervisor;
 

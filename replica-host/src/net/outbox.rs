@@ -6,8 +6,11 @@
 //! [`Outbox::clear`] is called.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 
 use bytes::Bytes;
 use tokio::io::AsyncWrite;
@@ -49,15 +52,26 @@ impl Outbox {
     /// # Errors
     /// There is none, or the outbox is closed.
     pub fn push(&self, frame: Bytes) -> Result<(), Full> {
+        self.push_without_waking(frame).map(|()| self.wake())
+    }
+
+    /// The same, but the frame may lie there until [`Self::wake`] is called, or the writer is polled anyway.
+    ///
+    /// # Errors
+    /// See [`Self::push`].
+    pub fn push_without_waking(&self, frame: Bytes) -> Result<(), Full> {
         let mut queue = self.lock();
         if queue.is_closed || !self.has_room(&queue, frame.len()) {
             return Err(Full);
         }
         queue.bytes += frame.len();
         queue.frames.push_back(frame);
-        drop(queue);
-        self.changed.notify_one();
         Ok(())
+    }
+
+    /// Has the writer look for frames.
+    pub fn wake(&self) {
+        self.changed.notify_one();
     }
 
     /// Queues a frame, evicting the oldest if there is no room. Returns how many were evicted.
@@ -121,7 +135,8 @@ impl Outbox {
             if self.lock().is_closed {
                 return None;
             }
-            self.changed.notified().await;
+            let mut changed = pin!(self.changed.notified());
+            poll_fn(|cx| if self.lock().frames.is_empty() { changed.as_mut().poll(cx) } else { Poll::Ready(()) }).await;
         }
     }
 

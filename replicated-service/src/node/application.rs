@@ -149,6 +149,10 @@ impl Clients for Answers {
             self.peers.send_to_caller(Caller(caller.0), &ended);
         }
     }
+
+    fn need_acknowledgements(&self) -> bool {
+        false
+    }
 }
 
 /// The pause between the execution of a member's reading of its clock and the next reading.

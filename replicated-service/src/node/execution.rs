@@ -1,6 +1,6 @@
 //! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
@@ -9,7 +9,7 @@ use replica_host::work_pool::ClientRoom;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
-use service_protocol::server::{Query, Server};
+use service_protocol::server::{Messages, Query, Server};
 use service_protocol::service::{BadState, Service};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
@@ -23,16 +23,7 @@ pub(super) enum Job {
         decision: Decision,
         _room: OwnedSemaphorePermit,
     },
-    Query {
-        query: Query,
-        accepted: Option<InstanceId>,
-        _room: ClientRoom,
-    },
-    Reply {
-        peer: Peer,
-        number: u64,
-        _room: ClientRoom,
-    },
+    Reads(Vec<(Read, ClientRoom)>),
     Restore(Image),
     Recovered {
         membership: u64,
@@ -46,11 +37,38 @@ pub(super) enum Job {
     Flush(oneshot::Sender<()>),
 }
 
+/// What a client wants of the present state.
+pub(super) enum Read {
+    /// With the last instance that the replica had accepted when it came.
+    Query(Query, Option<InstanceId>),
+    /// The reply to the call with this number.
+    Reply(Peer, u64),
+}
+
 /// The handle of the thread.
 pub(super) struct Execution {
     jobs: mpsc::Sender<Job>,
     room: Arc<Semaphore>,
+    /// The server, if its service has quick queries.
+    quick: Option<Arc<dyn QuickQueries>>,
     pub(super) progress: Arc<Progress>,
+}
+
+/// Hides the type of the service.
+trait QuickQueries: Send + Sync {
+    fn try_query(&self, query: Query, accepted: Option<InstanceId>, answer: &mut Messages) -> Option<Query>;
+}
+
+/// The thread holds the lock during each job, and takes the server out when it ends.
+type Locked<S> = Mutex<Option<Server<S>>>;
+
+impl<S: Service> QuickQueries for Locked<S> {
+    fn try_query(&self, query: Query, accepted: Option<InstanceId>, answer: &mut Messages) -> Option<Query> {
+        let mut locked = self.try_lock();
+        let Ok(Some(server)) = locked.as_deref_mut() else { return Some(query) };
+        server.query(query, accepted, answer);
+        None
+    }
 }
 
 /// What the thread makes known.
@@ -73,8 +91,14 @@ impl Execution {
     pub(super) fn start(service: impl Service, membership: Membership, peers: Arc<Peers>) -> Result<Self, Error> {
         let ((jobs, queue), progress) = (mpsc::channel(), Arc::new(Progress::default()));
         let shown = Arc::clone(&progress);
+        let (is_quick, server) =
+            (service.has_quick_queries(), Arc::new(Mutex::new(Some(Server::new(service, membership)))));
+        let quick = is_quick.then(|| Arc::clone(&server) as Arc<dyn QuickQueries>);
         let work = move || {
-            let run = || run(Server::new(service, membership), &queue, &peers, &shown);
+            let run = || {
+                let _dropping = Dropping(&server);
+                run(&server, &queue, &peers, &shown)
+            };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
                 Ok(Err(cause)) => format!("the service cannot restore its state: {cause}"),
@@ -84,7 +108,22 @@ impl Execution {
             shown.ended.send_replace(Some(Error::Node(why)));
         };
         std::thread::Builder::new().name("service".to_owned()).spawn(work).map_err(Error::node)?;
-        Ok(Self { jobs, room: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), progress })
+        Ok(Self { jobs, room: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), quick, progress })
+    }
+
+    /// Gives the server a query on the caller's thread. Returns it if the service is busy or its queries may block.
+    ///
+    /// It may pass decisions that wait for the thread, because `accepted` covers all that it must reflect.
+    pub(super) fn query_at_once(
+        &self,
+        query: Query,
+        accepted: Option<InstanceId>,
+        answer: &mut Messages,
+    ) -> Option<Query> {
+        match &self.quick {
+            Some(server) => server.try_query(query, accepted, answer),
+            None => Some(query),
+        }
     }
 
     /// A job for a thread that has ended is dropped; [`Self::ended`] tells.
@@ -137,14 +176,26 @@ impl Execution {
     }
 }
 
+/// Drops the service on its own thread, although sessions still know the lock.
+struct Dropping<'a, S>(&'a Locked<S>);
+
+impl<S> Drop for Dropping<'_, S> {
+    fn drop(&mut self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
 fn run<S: Service>(
-    mut server: Server<S>,
+    server: &Locked<S>,
     queue: &mpsc::Receiver<Job>,
     mut peers: &Peers,
     progress: &Progress,
 ) -> Result<(), BadState> {
     for job in queue.iter().take_while(|_| !progress.is_stopping.load(Ordering::Relaxed)) {
-        let has_changed = perform(&mut server, job, &mut peers)?;
+        // A query that has panicked on another thread ends this one in the same way.
+        let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
+        let Some(server) = locked.as_mut() else { break };
+        let has_changed = perform(server, job, &mut peers)?;
         let number = server.membership().number();
         let serving = server.is_serving().then_some(number);
         progress.calls.store(server.calls(), Ordering::Relaxed);
@@ -165,8 +216,16 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut &Peers) 
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));
         }
-        Job::Query { query, accepted, .. } => server.query(query, accepted, messages),
-        Job::Reply { peer, number, .. } => messages.extend(server.reply(peer, number).map(|reply| (peer, reply))),
+        Job::Reads(reads) => {
+            for (read, _room) in reads {
+                match read {
+                    Read::Query(query, accepted) => server.query(query, accepted, messages),
+                    Read::Reply(peer, number) => {
+                        server.reply(peer, number).iter().for_each(|it| messages.send(peer, it))
+                    }
+                }
+            }
+        }
         Job::Restore(image) => server.restore(image, messages)?,
         Job::Recovered { membership } => server.on_recovered(membership),
         Job::Image { membership, answer } => {

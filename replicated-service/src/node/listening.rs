@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use replica_host::net::listener::{
-    Acceptors, FRONTEND_PLACES, Listener, ListenerHandle, ListenerLimits, MESH_CONNECTIONS_MAX, Priority, Security,
-    acceptor, classifying_acceptor,
+    Acceptors, FRONTEND_PLACES, Listener, ListenerHandle, ListenerLimits, MESH_CONNECTIONS_MAX, PlaceLimits, Priority,
+    Security, acceptor, classifying_acceptor,
 };
 use replica_host::tls::{self, ClientAuth, Spki};
+use service_protocol::limits::CONNECTIONS_MAX;
 use service_protocol::membership::Membership;
 use service_protocol::succession::Lineage;
 use tokio::task::JoinSet;
@@ -35,7 +36,8 @@ impl Listening {
             }
         };
         let (mesh, links) = acceptor(MESH_CONNECTIONS_MAX);
-        let (frontend, sessions) = classifying_acceptor(FRONTEND_PLACES, Arc::new(classify));
+        let places = PlaceLimits { connections_max: CONNECTIONS_MAX, ..FRONTEND_PLACES };
+        let (frontend, sessions) = classifying_acceptor(places, Arc::new(classify));
         let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
         let tls = tls::server_config(&shared.host.key.0.identity, &protocols, ClientAuth::Requested);
         let acceptors = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };

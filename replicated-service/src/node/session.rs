@@ -4,126 +4,168 @@
 //! newest membership admits, and a founding state is for its members.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use mod_smart::{Event, Request, Sealed};
-use replica_host::net::framing::{FrameReader, HELLO_FRAME_BYTES_MAX};
+use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
 use replica_host::net::listener::{Accepted, Socket};
-use replica_host::net::outbox::{Outbox, write_frames};
+use replica_host::net::outbox::write_frames;
 use replica_host::tls::Spki;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 use service_protocol::command::validate;
 use service_protocol::identity::{Caller, Introduction, Peer};
-use service_protocol::limits::OPERATION_BYTES_MAX;
 use service_protocol::message::{ToClient, ToMember};
 use service_protocol::server::Query;
 use tokio::io::ReadHalf;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::execution::Job;
+use super::execution::{Job, Read};
+use super::peers::Connection;
+use super::questions::{Question, Questions};
 use super::shared::Shared;
 use super::store::StoredFounding;
 use crate::key::key_in;
-use crate::link::{SILENCE_MAX, frame};
+use crate::link::SILENCE_MAX;
 
 /// Serves each connection in a task, which ends with this future.
 pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) {
-    let mut sessions = JoinSet::new();
+    let (mut tasks, (reads, waiting)) = (JoinSet::new(), mpsc::unbounded_channel());
+    tasks.spawn(push_changes(Arc::clone(&shared)));
+    tasks.spawn(gather_reads(Arc::clone(&shared), waiting));
     while let Some(connection) = accepted.recv().await {
-        while sessions.try_join_next().is_some() {}
-        let shared = Arc::clone(&shared);
-        sessions.spawn(async move {
+        while tasks.try_join_next().is_some() {}
+        let (shared, reads) = (Arc::clone(&shared), reads.clone());
+        tasks.spawn(async move {
             let address = connection.peer;
-            let Err(why) = serve(&shared, connection).await;
+            let Err(why) = serve(&shared, reads, connection).await;
             tracing::debug!(%address, "a client's connection has ended: {why:#}");
         });
     }
 }
 
-async fn serve(shared: &Shared, connection: Accepted) -> anyhow::Result<Infallible> {
+/// Sends the status as soon as it changes, so that no client need wait for its next ping.
+async fn push_changes(shared: Arc<Shared>) {
+    let (mut lineage, mut serving) = (shared.lineage.subscribe(), shared.host.execution.progress.serving.subscribe());
+    loop {
+        shared.host.peers.send_statuses(|membership| shared.status(membership));
+        tokio::select! {
+            Ok(()) = lineage.changed() => {}
+            Ok(()) = serving.changed() => {}
+            else => return,
+        }
+    }
+}
+
+/// Makes one job of the reads that arrive together, because waking the service's thread costs more than most reads.
+async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<(Read, ClientRoom)>) {
+    while let Some(first) = waiting.recv().await {
+        // Lets the other sessions whose sockets are ready go first.
+        tokio::task::yield_now().await;
+        let others = (0..waiting.len()).filter_map(|_| waiting.try_recv().ok());
+        shared.host.execution.send(Job::Reads(std::iter::once(first).chain(others).collect()));
+    }
+}
+
+/// The way to the service's thread. Each read holds its room, which bounds the queue in bytes.
+type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
+
+async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
     let spki = Spki::of_certificate(connection.certificates.first().context("it has no certificate")?)?;
     let client = key_in(&spki).context("its key is not Ed25519")?;
     let (reader, writer) = tokio::io::split(connection.socket);
     let mut reader = FrameReader::new(reader, HELLO_FRAME_BYTES_MAX);
     let hello = timeout(SILENCE_MAX, reader.read_frame()).await??.context("it was closed")?;
     let ToMember::Hello { caller } = ToMember::decode(hello.payload)? else { bail!("it does not begin with a hello") };
-    let (peer, (asked, named)) = (Peer { caller, client }, watch::channel(None));
-    let place = shared.host.peers.enter(peer);
-    let (work, outbox) = (shared.host.client_pool.client(spki), &place.outbox);
-    let mut session = Session { shared, peer, outbox, work, asked, verified: None, questions: JoinSet::new() };
-    tokio::select! {
-        ended = session.read(reader) => ended,
-        ended = push_changes(shared, outbox, named) => ended,
-        written = write_frames(outbox, writer) => Err(written.err().unwrap_or(std::io::ErrorKind::BrokenPipe.into()).into()),
-    }
-}
-
-/// Sends the status as soon as it changes, so that the client need not wait for its next ping.
-async fn push_changes(
-    shared: &Shared,
-    outbox: &Outbox,
-    named: watch::Receiver<Option<u64>>,
-) -> anyhow::Result<Infallible> {
-    let (mut lineage, mut serving) = (shared.lineage.subscribe(), shared.host.execution.progress.serving.subscribe());
-    loop {
-        tokio::select! {
-            changed = lineage.changed() => changed?,
-            changed = serving.changed() => changed?,
+    let (host, peer) = (&shared.host, Peer { caller, client });
+    let (place, questions) = (host.peers.enter(peer), Questions::new(host.member_pool.client(spki.clone())));
+    let (work, connection) = (host.client_pool.client(spki), &place.connection);
+    let mut session = Session { shared, peer, connection, work, reads, verified: None, questions };
+    let writing = async {
+        write_frames(&connection.outbox, writer).await?;
+        bail!("a later connection has taken its place, or it does not read")
+    };
+    let (mut reading, mut writing) = (pin!(session.read(reader)), pin!(writing));
+    // The writer goes first, so that no flood of input starves it, and last, so that it finds what the session has queued
+    // without being woken.
+    poll_fn(|cx| {
+        if let ended @ Poll::Ready(_) = writing.as_mut().poll(cx) {
+            return ended;
         }
-        if let Some(membership) = *named.borrow() {
-            _ = outbox.push(frame(&ToClient::Status(shared.status(membership)).encode()));
+        match reading.as_mut().poll(cx) {
+            Poll::Pending if connection.outbox.bytes() > 0 => writing.as_mut().poll(cx),
+            other => other,
         }
-    }
+    })
+    .await
 }
 
 struct Session<'a> {
     shared: &'a Shared,
     peer: Peer,
-    outbox: &'a Arc<Outbox>,
+    connection: &'a Arc<Connection>,
     /// Bounds what all connections of this key have under way.
     work: ClientWork,
-    /// The membership of the last ping.
-    asked: watch::Sender<Option<u64>>,
+    reads: Reads,
     verified: Option<(Caller, Introduction)>,
-    questions: JoinSet<()>,
+    questions: Questions,
 }
 
 impl Session<'_> {
     async fn read(&mut self, mut reader: FrameReader<ReadHalf<Socket>>) -> anyhow::Result<Infallible> {
+        // Putting a timer off costs far less than a new one for each frame.
+        let mut silence = pin!(tokio::time::sleep(SILENCE_MAX));
         loop {
-            let (frame, _turn) = if self.is_admitted() {
-                // The bound is for idle connections; the pool has its own for a large frame that stalls.
-                timeout(SILENCE_MAX * LARGE_FRAME_SILENCES, self.work.read_frame(&mut reader)).await??
-            } else {
+            let is_admitted = self.is_admitted();
+            // The bound is for idle connections; the pool has its own for a large frame that stalls.
+            silence.as_mut().reset(Instant::now() + SILENCE_MAX * if is_admitted { LARGE_FRAME_SILENCES } else { 1 });
+            let reading = async {
+                if is_admitted {
+                    return self.work.read_frame(&mut reader).await;
+                }
                 reader.allow(HELLO_FRAME_BYTES_MAX);
-                (timeout(SILENCE_MAX, reader.read_frame()).await??, None)
+                Ok((reader.read_frame().await?, None))
+            };
+            let (frame, _turn) = tokio::select! {
+                biased;
+                read = reading => read?,
+                () = &mut silence => bail!("it has been silent for too long"),
             };
             let payload = frame.context("it was closed")?.payload;
-            let room = self.work.room(payload.len()).await.context("the node stops")?;
-            self.on_message(ToMember::decode(payload)?, room).await?;
+            self.on_message(payload).await?;
         }
     }
 
-    async fn on_message(&mut self, message: ToMember, room: ClientRoom) -> anyhow::Result<()> {
-        let (peer, execution) = (self.peer, &self.shared.host.execution);
+    async fn on_message(&mut self, payload: Bytes) -> anyhow::Result<()> {
+        let (peer, bytes) = (self.peer, payload.len());
+        let message = match ToMember::decode(payload)? {
+            ToMember::Query { membership, id, operation } if self.is_admitted() => {
+                return self.on_query(Query { peer, membership, id, operation }, bytes).await;
+            }
+            other => other,
+        };
+        let room = self.room(bytes).await?;
         match message {
             ToMember::Hello { .. } => bail!("it says hello twice"),
             ToMember::Ping { membership, awaited } => {
-                self.asked.send_replace(Some(membership));
-                if let Some(number) = awaited.filter(|_| self.is_admitted()) {
-                    execution.send(Job::Reply { peer, number, _room: room });
+                if let Some(number) = awaited {
+                    self.ask_for_reply(number, room);
                 }
-                self.send(&ToClient::Status(self.shared.status(membership)));
+                self.connection.queue_status(Some(membership), |membership| self.shared.status(membership));
+            }
+            ToMember::Unsubscribe => self.connection.is_subscribed.store(false, Ordering::Relaxed),
+            ToMember::Subscribe { awaited } => {
+                self.connection.is_subscribed.store(true, Ordering::Relaxed);
+                self.ask_for_reply(awaited, room);
             }
             ToMember::Request { membership, request } => self.on_request(membership, request, room).await?,
-            ToMember::Query { membership, id, operation } if self.is_admitted() => {
-                let accepted = self.shared.group(membership).and_then(|group| group.accepted());
-                execution.send(Job::Query { query: Query { peer, membership, id, operation }, accepted, _room: room });
-            }
             ToMember::Ask { id, question } if self.is_admitted() => self.on_question(id, question, room),
             ToMember::Query { id, .. } | ToMember::Ask { id, .. } => self.send(&ToClient::Answer { id, result: None }),
             ToMember::FetchManifest { membership } => {
@@ -136,6 +178,24 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn on_query(&self, query: Query, bytes: usize) -> anyhow::Result<()> {
+        let (accepted, mut answer) = (self.shared.group(query.membership).and_then(|it| it.accepted()), Vec::new());
+        match self.shared.host.execution.query_at_once(query, accepted, &mut answer) {
+            None => answer.iter().for_each(|(_, answer)| self.send(answer)),
+            Some(query) => drop(self.reads.send((Read::Query(query, accepted), self.room(bytes).await?))),
+        }
+        // A full buffer of queries must not keep the writer or other tasks from their turn.
+        if self.connection.outbox.bytes() > COALESCE_BYTES {
+            tokio::task::yield_now().await;
+        }
+        tokio::task::coop::consume_budget().await;
+        Ok(())
+    }
+
+    async fn room(&self, bytes: usize) -> anyhow::Result<ClientRoom> {
+        self.work.room(bytes).await.context("the node stops")
     }
 
     /// A request that this node cannot take now is dropped. The client sends it again when the status allows.
@@ -158,17 +218,14 @@ impl Session<'_> {
 
     fn on_question(&mut self, id: u64, question: Bytes, room: ClientRoom) {
         let Some(direct) = &self.shared.direct else { return self.send(&ToClient::Answer { id, result: None }) };
-        let (answering, outbox) =
-            (direct.answer(self.peer.client, self.peer.caller, question), Arc::clone(self.outbox));
-        while self.questions.try_join_next().is_some() {}
-        self.questions.spawn(async move {
-            let result = Some(answering.await).filter(|result| result.len() <= OPERATION_BYTES_MAX);
-            // A question is never sent again, so its client must learn that the answer is lost.
-            if outbox.push(frame(&ToClient::Answer { id, result }.encode())).is_err() {
-                _ = outbox.push(frame(&ToClient::Answer { id, result: None }.encode())).inspect_err(|_| outbox.close());
-            }
-            drop(room);
-        });
+        let (bytes, answering) = (question.len(), direct.answer(self.peer.client, self.peer.caller, question));
+        self.questions.begin(Question { id, bytes, answering, room }, Arc::clone(self.connection));
+    }
+
+    fn ask_for_reply(&self, number: u64, room: ClientRoom) {
+        if self.is_admitted() {
+            drop(self.reads.send((Read::Reply(self.peer, number), room)));
+        }
     }
 
     fn is_admitted(&self) -> bool {
@@ -181,7 +238,7 @@ impl Session<'_> {
     }
 
     fn send(&self, message: &ToClient) {
-        _ = self.outbox.push(frame(&message.encode()));
+        self.connection.queue(message);
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures::FutureExt as _;
 use futures::future::{join, join_all};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use replicated_service::{
     At, BadState, BoxFuture, Bytes, Caller, Client, ClientConfig, Direct, Error, Failure, FaultModel, Node,
     OPERATION_BYTES_MAX, PublicKey, SecretKey, Service, State, WrittenSettings,
@@ -85,7 +86,7 @@ struct Echo;
 
 impl Direct for Echo {
     fn answer(&self, _: PublicKey, _: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
-        Box::pin(async { question })
+        if question == "never" { Box::pin(std::future::pending()) } else { Box::pin(async { question }) }
     }
 }
 
@@ -101,6 +102,9 @@ async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node(
     let client = world.client().await;
     assert_eq!(client.ask(1, "echo").await.unwrap(), "echo");
     assert_eq!(client.ask(2, "echo").await.unwrap_err().to_string(), "the service has no member 2");
+    let mut unanswered: FuturesUnordered<_> = (0..513).map(|_| client.ask(1, "never")).collect();
+    assert_eq!(unanswered.next().await.unwrap().unwrap_err().to_string(), "the member declines the question");
+    assert_eq!(client.invoke("x").await.unwrap(), "1", "the other 512 do not keep it out");
     tokio::select! {
         result = client.invoke("panic") => panic!("{result:?}"),
         failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
@@ -150,4 +154,51 @@ async fn an_operation_that_has_waited_for_room_is_not_passed_by_a_later_one() {
     drop(filling);
     assert_eq!(join(client.invoke("x"), first).await, (Ok("2".into()), Ok("1".into())));
     world.end().await;
+}
+
+/// Answers with the name of its thread.
+struct Quick(bool);
+
+impl Service for Quick {
+    fn execute(&mut self, operation: Bytes, _: &At<'_>) -> Bytes {
+        operation
+    }
+
+    fn query(&self, operation: Bytes) -> Bytes {
+        assert!(operation.is_empty(), "as the test has asked");
+        std::thread::current().name().unwrap_or_default().to_owned().into()
+    }
+
+    fn snapshot(&self) -> State {
+        State::default()
+    }
+
+    fn restore(&mut self, _: State) -> Result<(), BadState> {
+        Ok(())
+    }
+
+    fn has_quick_queries(&self) -> bool {
+        self.0
+    }
+}
+
+#[tokio::test]
+async fn only_quick_queries_leave_the_thread_of_the_service_and_their_panic_stops_the_node_too() {
+    let mut world = World::of(1, |membership| membership).await;
+    world.stop(1).await;
+    for is_quick in [false, true] {
+        let node = Node::start(world.group.node(1).unwrap(), Quick(is_quick)).await.unwrap();
+        let (client, mut elsewhere) = (world.client().await, 0);
+        for _ in 0..100 {
+            elsewhere += usize::from(client.query("").await.unwrap() != "service");
+        }
+        assert_eq!(elsewhere > 0, is_quick);
+        if is_quick {
+            tokio::select! {
+                result = client.query("panic") => panic!("{result:?}"),
+                failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
+            }
+        }
+        node.stop().await;
+    }
 }

@@ -6,29 +6,46 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Time, View, Voters};
 
-use super::Ticket;
+use super::responders::{Responders, Round};
+use super::{Output, Ticket};
+use crate::identity::Caller;
+use crate::membership::Membership;
+use crate::message::ToMember;
 use crate::tally::Tally;
 
-#[derive(Default)]
 pub(super) struct Queries {
     open: BTreeMap<Ticket, Query>,
-    /// When each is given up.
+    /// When each goes to further members, or is given up.
     deadlines: BTreeSet<(Time, Ticket)>,
+    responders: Responders,
 }
 
 struct Query {
     operation: Bytes,
-    asked: Voters,
+    round: Round,
     answers: Tally<Option<Bytes>>,
-    began: Time,
     deadline: Time,
 }
 
 impl Queries {
-    pub(super) fn begin(&mut self, now: Time, ticket: Ticket, operation: Bytes, asked: Voters) {
-        let deadline = now.after(PATIENCE);
+    pub(super) fn new(view: &View, caller: Caller) -> Self {
+        Self { open: BTreeMap::new(), deadlines: BTreeSet::new(), responders: Responders::new(view, caller) }
+    }
+
+    /// Returns whom to ask.
+    pub(super) fn begin(
+        &mut self,
+        now: Time,
+        view: &View,
+        serving: Voters,
+        ticket: Ticket,
+        operation: Bytes,
+    ) -> Voters {
+        let round = self.responders.begin(now, serving, |members| view.is_quorum(members));
+        let deadline = round.widens_at.unwrap_or(now.after(PATIENCE));
         self.deadlines.insert((deadline, ticket));
-        self.open.insert(ticket, Query { operation, asked, answers: Tally::default(), began: now, deadline });
+        self.open.insert(ticket, Query { operation, round, answers: Tally::default(), deadline });
+        round.asked
     }
 
     /// Returns the result once a quorum has given it.
@@ -41,20 +58,19 @@ impl Queries {
         answer: Option<Bytes>,
     ) -> Option<Bytes> {
         let query = self.open.get_mut(&ticket)?;
-        self.deadlines.remove(&(query.deadline, ticket));
         let equal = query.answers.add(member, &answer);
         if answer.is_some() && view.is_quorum(equal) {
+            self.responders.on_result(now, &query.round, equal);
+            self.deadlines.remove(&(query.deadline, ticket));
             self.open.remove(&ticket);
             return answer;
         }
-        if !query.can_agree(view) {
-            query.deadline = now;
-        } else if view.is_all_correct(query.answers.heard()) {
-            // The others may never answer. They get as long again, or a quick liar would have every read ordered.
-            let taken = Duration::from_nanos(now.0.saturating_sub(query.began.0));
-            query.deadline = query.deadline.min(now.after(taken.max(GRACE_MIN)));
+        let deadline = query.deadline.min(query.wait_until(now, view));
+        if deadline < query.deadline {
+            self.deadlines.remove(&(query.deadline, ticket));
+            self.deadlines.insert((deadline, ticket));
+            query.deadline = deadline;
         }
-        self.deadlines.insert((query.deadline, ticket));
         None
     }
 
@@ -62,27 +78,65 @@ impl Queries {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Gives up a query whose deadline has come.
-    pub(super) fn take_due(&mut self, now: Time) -> Option<(Ticket, Bytes)> {
-        self.deadline().filter(|deadline| *deadline <= now)?;
-        let (_, ticket) = self.deadlines.pop_first()?;
-        Some((ticket, self.open.remove(&ticket)?.operation))
+    /// Sends the queries whose deadline has come to the other members. Returns those that must be ordered instead.
+    pub(super) fn poll(
+        &mut self,
+        now: Time,
+        membership: &Membership,
+        serving: Voters,
+        outputs: &mut Vec<Output>,
+    ) -> Vec<(Ticket, Bytes)> {
+        let mut given_up = Vec::new();
+        while self.deadline().is_some_and(|deadline| deadline <= now)
+            && let Some((_, id)) = self.deadlines.pop_first()
+            && let Some(mut query) = self.open.remove(&id)
+        {
+            let was_narrow = query.round.widens_at.is_some();
+            let others = self.responders.widen(&mut query.round, serving);
+            query.deadline = query.wait_until(now, membership.view());
+            if !was_narrow || query.deadline <= now {
+                given_up.push((id, query.operation));
+                continue;
+            }
+            let operation = query.operation.clone();
+            outputs.push(Output::Send(others, ToMember::Query { membership: membership.number(), id, operation }));
+            self.deadlines.insert((query.deadline, id));
+            self.open.insert(id, query);
+        }
+        given_up
+    }
+
+    /// Gives up all queries.
+    pub(super) fn into_open(self) -> impl Iterator<Item = (Ticket, Bytes)> {
+        self.open.into_iter().map(|(ticket, query)| (ticket, query.operation))
     }
 }
 
 impl Query {
+    /// How long the answers that are missing are worth waiting for.
+    fn wait_until(&self, now: Time, view: &View) -> Time {
+        if !self.can_agree(view) {
+            now
+        } else if view.is_all_correct(self.answers.heard()) {
+            // The others may never answer. They get as long again, or a quick liar would have every read ordered.
+            now.after(self.round.taken(now).max(GRACE_MIN))
+        } else {
+            now.after(PATIENCE)
+        }
+    }
+
     /// Whether the answers that are missing could still make a quorum.
     fn can_agree(&self, view: &View) -> bool {
         let heard = self.answers.heard();
         let with_missing =
-            |equal: Voters| equal.iter().chain(self.asked.iter().filter(|it| !heard.contains(*it))).collect();
+            |equal: Voters| equal.iter().chain(self.round.asked.iter().filter(|it| !heard.contains(*it))).collect();
         let results = self.answers.iter().filter(|(_, answer)| answer.is_some());
         let mut camps = results.map(|(_, answer)| self.answers.saying(answer)).chain([Voters::NONE]);
         camps.any(|equal| view.is_quorum(with_missing(equal)))
     }
 }
 
-/// How long a query waits for a quorum at most.
+/// How long a query waits for a quorum at most, once all members are asked.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 const GRACE_MIN: Duration = Duration::from_millis(2);

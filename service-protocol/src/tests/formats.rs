@@ -73,6 +73,8 @@ fn messages() -> impl Iterator<Item = Bytes> {
         ToMember::Ask { id: 1, question: text("a") },
         ToMember::FetchManifest { membership: 1 },
         ToMember::FetchChunk { membership: 1, index: 2 },
+        ToMember::Unsubscribe,
+        ToMember::Subscribe { awaited: 2 },
     ];
     let failures = [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext].map(Err);
     let outcome = Outcome::Results(failures.into_iter().chain([Ok(text("a"))]).collect()).encode();
@@ -113,7 +115,7 @@ fn what_is_stored_and_sent_keeps_its_bytes() {
         ("image", "3ca72157aadacd05"),
         ("memberships", "0d2010e39ab3d068"),
         ("folder", "75ad87838bfb2aa5"),
-        ("messages", "7d9dd38cb487d1c4"),
+        ("messages", "03428c1b53780665"),
     ];
     assert_eq!(found, pinned.map(|(name, digest)| (name, digest.to_owned())));
 }

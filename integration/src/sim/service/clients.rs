@@ -1,6 +1,6 @@
 //! The clients of the map. Each has a few operations under way, and the history records when they begin and end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mod_smart::limits::SESSIONS_MAX;
@@ -38,6 +38,8 @@ pub(super) struct User {
     pub finished: [Time; 2],
     /// The last value that it saw under each key, for its swaps.
     seen: BTreeMap<u64, Value>,
+    /// The nodes whose present connection with it carries only the replies that it asks for.
+    unsubscribed: BTreeSet<Place>,
     wake_at: Time,
 }
 
@@ -56,6 +58,7 @@ impl World {
             under_way: BTreeMap::new(),
             finished: [Time(0); 2],
             seen: BTreeMap::new(),
+            unsubscribed: BTreeSet::new(),
             wake_at: Time(0),
         }
     }
@@ -118,6 +121,7 @@ impl World {
                     self.check_membership(link.place, &next);
                     let user = &mut self.users[at];
                     user.link.membership = next.number();
+                    user.unsubscribed.clear();
                     next.view().replicas().for_each(|member| user.client.on_connected(member));
                     self.queue.at(self.now, Happening::UserWake(at));
                 }
@@ -162,9 +166,21 @@ impl World {
         is_write.then_some(operation.key)
     }
 
+    pub(super) fn is_subscribed(&self, peer: Peer, node: Place) -> bool {
+        !self.users.iter().any(|user| user.link.peer == peer && user.unsubscribed.contains(&node))
+    }
+
+    pub(super) fn set_subscribed(&mut self, link: Link, node: Place, is_subscribed: bool) {
+        let is_open = |user: &&mut User| (link.peer, link.membership) == (user.link.peer, user.link.membership);
+        for user in self.users.iter_mut().filter(is_open) {
+            _ = if is_subscribed { user.unsubscribed.remove(&node) } else { user.unsubscribed.insert(node) };
+        }
+    }
+
     /// The clients' links to this node come up or go down.
     pub(super) fn on_reachable(&mut self, place: Place, is_up: bool) {
         for (at, user) in self.users.iter_mut().enumerate() {
+            user.unsubscribed.remove(&place);
             match user.client.membership().replica_of(key_of(place)) {
                 Some(member) if is_up => user.client.on_connected(member),
                 Some(member) => user.client.on_disconnected(member),

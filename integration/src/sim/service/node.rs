@@ -151,7 +151,7 @@ impl World {
             && let Some(job) = process.jobs.pop_front()
         {
             let (served, server, mut messages) = (process.serving(), &mut process.server, Messages::new());
-            let (mut restored, mut next) = (Ok(()), None);
+            let (mut restored, mut next, is_asked) = (Ok(()), None, matches!(job, Job::Reply(..)));
             match job {
                 Job::Deliver(number, Decision { instance, requests, .. }) => {
                     if server.deliver(number, instance, requests.iter().map(Sealed::value), &mut messages) {
@@ -166,6 +166,9 @@ impl World {
             let is_news = process.serving() != served;
             self.expect(restored);
             self.check_executions(place);
+            messages.retain(|(peer, it)| {
+                is_asked || !matches!(it, ToClient::Reply { .. }) || self.is_subscribed(*peer, place)
+            });
             messages.into_iter().for_each(|(peer, message)| self.tell_caller(place, peer.caller, message));
             if is_news {
                 self.push_statuses(place);
@@ -194,6 +197,11 @@ impl World {
             ToMember::Ping { membership, awaited } => {
                 self.tell(place, link, ToClient::Status(process.status(membership)));
                 awaited.into_iter().for_each(|number| self.push_job(place, Job::Reply(peer, number)));
+            }
+            ToMember::Unsubscribe => self.set_subscribed(link, place, false),
+            ToMember::Subscribe { awaited } => {
+                self.set_subscribed(link, place, true);
+                self.push_job(place, Job::Reply(peer, awaited));
             }
             ToMember::Request { membership, request } if process.status(membership).is_serving => {
                 let Some((run, hosted)) = process.current().zip(group(membership)) else { return };

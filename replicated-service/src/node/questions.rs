@@ -1,0 +1,67 @@
+//! Waits for the answers of the [`Direct`](super::Direct) handler, which may take as long as it likes.
+//!
+//! So questions have a room of their own. In the client's, they would keep out the very calls that they may wait for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use replica_host::work_pool::{ClientRoom, ClientWork};
+use service_protocol::limits::OPERATION_BYTES_MAX;
+use service_protocol::message::ToClient;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::peers::Connection;
+use crate::link::frame;
+
+/// The questions of one connection, which end with it.
+pub(super) struct Questions {
+    /// Bounds the questions of all connections of this key.
+    share: ClientWork,
+    tasks: JoinSet<()>,
+}
+
+pub(super) struct Question {
+    pub(super) id: u64,
+    pub(super) bytes: usize,
+    pub(super) answering: BoxFuture<'static, Bytes>,
+    /// The client's room, in which it has arrived.
+    pub(super) room: ClientRoom,
+}
+
+impl Questions {
+    /// `share` must be of another pool than the one for the client's requests.
+    pub(super) fn new(share: ClientWork) -> Self {
+        Self { share, tasks: JoinSet::new() }
+    }
+
+    pub(super) fn begin(&mut self, question: Question, connection: Arc<Connection>) {
+        while self.tasks.try_join_next().is_some() {}
+        let (id, share) = (question.id, self.share.clone());
+        self.tasks.spawn(async move {
+            let result = question.answer(&share).await.filter(|result| result.len() <= OPERATION_BYTES_MAX);
+            let send = |result| connection.outbox.push(frame(&ToClient::Answer { id, result }.encode()));
+            // A question is never sent again, so its client must learn that the answer is lost.
+            if send(result).is_err() && send(None).is_err() {
+                connection.outbox.close();
+            }
+        });
+    }
+}
+
+impl Question {
+    async fn answer(mut self, share: &ClientWork) -> Option<Bytes> {
+        let _own_room = tokio::select! {
+            biased;
+            result = &mut self.answering => return Some(result),
+            own_room = timeout(ROOM_PATIENCE, share.room(self.bytes)) => own_room.ok()??,
+        };
+        drop(self.room);
+        Some(self.answering.await)
+    }
+}
+
+/// A question that has had neither an answer nor room for so long is declined.
+const ROOM_PATIENCE: Duration = Duration::from_secs(1);

@@ -1,0 +1,94 @@
+//! Chooses the members that answer an operation: as few as its result needs.
+//!
+//! The choice only saves work. If the chosen are late or disagree, the others are asked too, and the result needs the
+//! same equal answers either way.
+
+use std::time::Duration;
+
+use mod_smart::{ReplicaId, Time, View, Voters};
+
+use crate::identity::Caller;
+
+/// A client's preference among the members, for one kind of operation.
+pub(super) struct Responders {
+    /// The preferred come first. Each caller begins with another member, so that all share the work.
+    order: Vec<ReplicaId>,
+    /// How long a result takes when all are asked. Other rounds do not count, or a slow member would set its own limit.
+    latency: Duration,
+    /// Whether that figure has held since it was last measured.
+    is_measured: bool,
+    /// The rounds since all were last asked.
+    narrow_rounds: u32,
+}
+
+/// Who answers one operation.
+#[derive(Clone, Copy)]
+pub(super) struct Round {
+    began: Time,
+    pub(super) asked: Voters,
+    /// When the others are asked too, unless they have been.
+    pub(super) widens_at: Option<Time>,
+    preferred: Voters,
+    /// All were asked from the beginning.
+    is_survey: bool,
+}
+
+impl Responders {
+    pub(super) fn new(view: &View, caller: Caller) -> Self {
+        let mut order: Vec<ReplicaId> = view.replicas().collect();
+        order.rotate_left(usize::from(u16::from_le_bytes([caller.0[0], caller.0[1]])) % view.n());
+        Self { order, latency: Duration::ZERO, is_measured: false, narrow_rounds: 0 }
+    }
+
+    /// Chooses among the members that serve.
+    pub(super) fn begin(&mut self, now: Time, serving: Voters, is_enough: impl Fn(Voters) -> bool) -> Round {
+        let mut preferred = Voters::NONE;
+        for member in self.order.iter().filter(|member| serving.contains(**member)) {
+            if !is_enough(preferred) {
+                preferred.insert(*member);
+            }
+        }
+        let is_survey = !self.is_measured || self.narrow_rounds >= NARROW_ROUNDS_MAX || preferred == serving;
+        self.narrow_rounds = if is_survey { 0 } else { self.narrow_rounds + 1 };
+        let patience = (self.latency * PATIENCE_LATENCIES + NEGLIGIBLE).min(PATIENCE_MAX);
+        let (asked, widens_at) = if is_survey { (serving, None) } else { (preferred, Some(now.after(patience))) };
+        Round { began: now, asked, widens_at, preferred, is_survey }
+    }
+
+    /// Lets a round ask these members too, and returns those that it had not asked. Later rounds ask all, until
+    /// one shows how long a result takes now.
+    pub(super) fn widen(&mut self, round: &mut Round, members: Voters) -> Voters {
+        self.is_measured = false;
+        round.widens_at = None;
+        members.iter().filter(|member| round.asked.insert(*member)).collect()
+    }
+
+    /// The answers of `agreeing` have made the result. They go to the front, and the chosen that had no part in it to the end.
+    pub(super) fn on_result(&mut self, now: Time, round: &Round, agreeing: Voters) {
+        let taken = round.taken(now);
+        if round.is_survey {
+            (self.latency, self.is_measured) = (taken.max((self.latency + taken) / 2), true);
+        }
+        // Otherwise all callers would flock to the members that are a few microseconds nearer.
+        if !round.is_survey || taken > NEGLIGIBLE {
+            let has_failed = |member| round.preferred.contains(member) && !agreeing.contains(member);
+            self.order.sort_by_key(|member| (!agreeing.contains(*member), has_failed(*member)));
+        }
+    }
+}
+
+impl Round {
+    pub(super) const fn taken(&self, now: Time) -> Duration {
+        Duration::from_nanos(now.0.saturating_sub(self.began.0))
+    }
+}
+
+/// After so many rounds all members are asked once, to find quicker ones and to measure the latency.
+const NARROW_ROUNDS_MAX: u32 = 64;
+
+/// The chosen are late after so many times the latency, and [`NEGLIGIBLE`].
+const PATIENCE_LATENCIES: u32 = 3;
+const PATIENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A delay that any scheduler causes now and then.
+const NEGLIGIBLE: Duration = Duration::from_millis(2);
