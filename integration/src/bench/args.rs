@@ -54,8 +54,8 @@ pub struct LibraryArgs {
     /// Seconds of load before BFT-SMaRt's servers are first measured; ours get at most one
     #[arg(long, value_name = "SECONDS", default_value_t = 12, value_parser = clap::value_parser!(u64).range(0..=3600))]
     pub warmup: u64,
-    /// Clients of the loads in which each waits for one result
-    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    /// Clients, or tasks of one client, in the loads in which each waits for one result
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=4000))]
     pub clients: u16,
     /// Our members do not wait for the disk
     #[arg(long)]
@@ -74,18 +74,30 @@ pub enum LibraryLoad {
     /// Many clients with one each.
     #[value(name = "waiting-0")]
     Waiting0,
+    /// As many tasks with one each, which share one client.
+    #[value(name = "shared-0")]
+    Shared0,
     /// Many clients with one read without ordering each.
     #[value(name = "query-0")]
     Query0,
+    /// As many tasks with one such read each, which share one client.
+    #[value(name = "shared-query-0")]
+    SharedQuery0,
     /// As `pipelined-0`.
     #[value(name = "pipelined-1024")]
     Pipelined1024,
     /// As `waiting-0`.
     #[value(name = "waiting-1024")]
     Waiting1024,
+    /// As `shared-0`.
+    #[value(name = "shared-1024")]
+    Shared1024,
     /// As `query-0`.
     #[value(name = "query-1024")]
     Query1024,
+    /// As `shared-query-0`.
+    #[value(name = "shared-query-1024")]
+    SharedQuery1024,
 }
 
 impl std::fmt::Display for LibraryLoad {

@@ -5,6 +5,11 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use integration::bench::{self, BenchArgs};
+use mimalloc::MiMalloc;
+
+/// The members of `bench library` are this program. They allocate as the other servers of this project do.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Exits with 1 when a target is missed or a cost has grown, with 2 when the arguments make no sense or nothing can be said.
 #[tokio::main]

@@ -65,7 +65,7 @@ impl BftSmart {
         let mut servers = self.start_servers(folder.path(), first.bytes).await?;
         let (mut rows, mut warmup) = (Vec::new(), Duration::from_secs(args.warmup));
         let mut finished = Vec::new();
-        for (first_client, load) in (1001..).step_by(1000).zip(loads) {
+        for (first_client, load) in (1001..).step_by(usize::from(args.clients).max(1000)).zip(loads) {
             // Our reads are not signed either.
             let signs = is_signed && !load.is_query;
             let system = if signs { "BFT-SMaRt, signed" } else { "BFT-SMaRt" };

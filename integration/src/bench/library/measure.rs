@@ -17,7 +17,7 @@ use crate::loadgen::metrics::usage::{Usage, machine_busy};
 use crate::process::{Process, read_log};
 
 /// What one load has shown.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Figures {
     /// Processor time for each operation, averaged over the members.
     pub(super) cpu_us: f64,

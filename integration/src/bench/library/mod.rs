@@ -7,6 +7,8 @@ mod bft_smart;
 mod measure;
 pub(super) mod ours;
 
+use std::collections::BTreeSet;
+
 use clap::ValueEnum as _;
 
 use self::bft_smart::{BftSmart, Configuration};
@@ -35,6 +37,17 @@ struct Row {
     figures: anyhow::Result<Figures>,
 }
 
+impl Row {
+    /// A row of BFT-SMaRt, once for each of our loads that is compared with it.
+    fn for_each_of(&self, loads: &[Load]) -> impl Iterator<Item = Self> {
+        loads.iter().filter(|load| Load::theirs(load.name) == self.load).map(|load| Self {
+            load: load.name,
+            system: self.system,
+            figures: self.figures.as_ref().copied().map_err(|error| anyhow::anyhow!("{error:#}")),
+        })
+    }
+}
+
 /// Prints the table. Returns whether everything was measured, and every ratio meets the target.
 pub(super) async fn run(args: &LibraryArgs) -> anyhow::Result<bool> {
     let theirs = BftSmart::find(args.bft_smart.as_deref())?;
@@ -44,9 +57,12 @@ pub(super) async fn run(args: &LibraryArgs) -> anyhow::Result<bool> {
     // BFT-SMaRt's servers learn the size of their replies when they start.
     for loads in loads.chunk_by(|one, other| one.bytes == other.bytes) {
         rows.extend(ours::measure(args, loads).await?);
+        let names: BTreeSet<LibraryLoad> = loads.iter().map(|load| Load::theirs(load.name)).collect();
+        let their_loads: Vec<Load> = names.into_iter().map(|name| Load::new(name, args.clients.into())).collect();
         for configuration in [Configuration::Shipped, Configuration::Signed] {
             if let Ok(theirs) = &theirs {
-                rows.extend(theirs.measure(args, configuration, loads).await?);
+                let measured = theirs.measure(args, configuration, &their_loads).await?;
+                rows.extend(measured.iter().flat_map(|row| row.for_each_of(loads)));
             }
         }
     }
@@ -104,11 +120,29 @@ fn table(rows: &[Row]) -> (String, bool) {
 
 impl Load {
     const fn new(name: LibraryLoad, waiting_clients: usize) -> Self {
-        use LibraryLoad::{Pipelined0, Pipelined1024, Query0, Query1024, Waiting0};
-        let bytes = if matches!(name, Pipelined0 | Waiting0 | Query0) { 0 } else { 1024 };
-        let (clients, under_way) =
-            if matches!(name, Pipelined0 | Pipelined1024) { (4, 250) } else { (waiting_clients, 1) };
-        Self { name, bytes, clients, under_way, is_query: matches!(name, Query0 | Query1024) }
+        use LibraryLoad::{
+            Pipelined0, Pipelined1024, Query0, Query1024, Shared0, Shared1024, SharedQuery0, SharedQuery1024, Waiting0,
+            Waiting1024,
+        };
+        let bytes = if matches!(name, Pipelined0 | Waiting0 | Shared0 | Query0 | SharedQuery0) { 0 } else { 1024 };
+        let (clients, under_way) = match name {
+            Pipelined0 | Pipelined1024 => (4, 250),
+            Waiting0 | Waiting1024 | Query0 | Query1024 => (waiting_clients, 1),
+            Shared0 | Shared1024 | SharedQuery0 | SharedQuery1024 => (1, waiting_clients),
+        };
+        let is_query = matches!(name, Query0 | Query1024 | SharedQuery0 | SharedQuery1024);
+        Self { name, bytes, clients, under_way, is_query }
+    }
+
+    /// The load that does the same with BFT-SMaRt, whose proxy serves one waiting thread at a time.
+    const fn theirs(name: LibraryLoad) -> LibraryLoad {
+        match name {
+            LibraryLoad::Shared0 => LibraryLoad::Waiting0,
+            LibraryLoad::Shared1024 => LibraryLoad::Waiting1024,
+            LibraryLoad::SharedQuery0 => LibraryLoad::Query0,
+            LibraryLoad::SharedQuery1024 => LibraryLoad::Query1024,
+            same => same,
+        }
     }
 
     /// A client records one of so many results. Recording all of a pipeline would cost more than our members do.
@@ -121,6 +155,11 @@ impl std::fmt::Display for Load {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { bytes, clients, under_way, is_query, .. } = self;
         let kind = if *is_query { "reads without ordering" } else { "ordered operations" };
+        let theirs = Self::theirs(self.name);
+        if theirs != self.name {
+            let tasks = format!("{under_way} tasks that share one client and wait for one result each");
+            return write!(f, "{kind}, {bytes} B each way, {tasks}; for BFT-SMaRt this is the run of {theirs}");
+        }
         write!(f, "{kind}, {bytes} B each way, {clients} clients with {under_way} under way each")
     }
 }
@@ -139,6 +178,17 @@ mod tests {
 
     fn row(load: LibraryLoad, system: &'static str, cpu_us: f64) -> Row {
         Row { load, system, figures: Ok(Figures { cpu_us, ..Figures::default() }) }
+    }
+
+    #[test]
+    fn one_run_of_bft_smart_stands_beside_clients_that_wait_and_beside_tasks_that_share_one() {
+        let loads: Vec<Load> = LibraryLoad::value_variants().iter().map(|name| Load::new(*name, 200)).collect();
+        let beside = |load| row(load, "other", 1.0).for_each_of(&loads).map(|row| row.load).collect::<Vec<_>>();
+        assert_eq!(beside(LibraryLoad::Query1024), [LibraryLoad::Query1024, LibraryLoad::SharedQuery1024]);
+        for ours in &loads {
+            let work = |load: Load| (load.bytes, load.is_query, load.clients * load.under_way);
+            assert_eq!(work(*ours), work(Load::new(Load::theirs(ours.name), 200)), "{}", ours.name);
+        }
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(super) fn conditions(args: &LibraryArgs) -> String {
 
 /// Measures loads of one size, one after the other on the same members.
 pub(super) async fn measure(args: &LibraryArgs, loads: &[Load]) -> anyhow::Result<Vec<Row>> {
+    // The members and the clients inherit it.
+    replica_host::net::descriptors::raise_limit();
     let folder = measurement_folder(FOLDER_PREFIX, args.place.dir.as_deref())?;
     LocalGroup::create_with(folder.path(), MEMBERS.into(), MembershipBuilder::any_client)?;
     let mut members = Vec::new();
@@ -75,6 +77,10 @@ impl Service for Null {
 
     fn restore(&mut self, _: State) -> Result<(), BadState> {
         Ok(())
+    }
+
+    fn has_quick_queries(&self) -> bool {
+        true
     }
 }
 
