@@ -153,7 +153,7 @@ impl Forger {
     /// A well signed STOPDATA with a certificate that is none, or one of an epoch that cannot be.
     fn false_stop_data(&self, hand: &mut Hand<'_>) -> Option<SignedStopData> {
         let (vote, signatures) = self.heard(hand)?;
-        let regency = Regency(self.memory.regency.0 + hand.random.u64(1..3));
+        let regency = Regency(self.memory.regency.0.saturating_add(hand.random.u64(1..3)));
         let digest = forge::invented_digest(hand);
         let epoch = Epoch(regency.0.saturating_sub(hand.random.u64(..2)));
         let ours = Vote { kind: VoteKind::Write, digest, epoch, ..vote };
@@ -196,7 +196,7 @@ impl Forger {
     /// A SYNC without enough distinct replicas: one of them many times, those of several regencies, or the honest names
     /// over the liars' signatures.
     fn send_false_sync(&self, to: ReplicaId, hand: &mut Hand<'_>) {
-        let regency = Regency(self.memory.regency.0 + 1);
+        let regency = self.memory.regency.next();
         let nothing = StopData { regency, delivered: Evidence::Start, claims: Vec::new() };
         let own = nothing.sign(hand.group, hand.me, &hand.key());
         let n = hand.view.n();

@@ -94,7 +94,7 @@ impl Usurper {
 
     fn usurp(&mut self, vote: Vote, hand: &mut Hand<'_>) {
         let ours = |regency: &Regency| hand.view.leader(*regency) == hand.me;
-        let coming = (1..=hand.view.n() as u64).map(|ahead| Regency(self.memory.regency.0 + ahead));
+        let coming = (1..=hand.view.n() as u64).map(|ahead| Regency(self.memory.regency.0.saturating_add(ahead)));
         let Some(regency) = coming.into_iter().find(ours) else { return };
         let mut oldest: BTreeMap<ReplicaId, SignedStopData> = BTreeMap::new();
         for collect in self.memory.collects() {
