@@ -78,7 +78,8 @@ for member in 1 2 3 4; do
 done
 for masters in one all; do
     mkdir "$work/$masters"
-    (enter proxy && RUST_LOG=error,steeldb=info exec "$steeldb" proxy "$work/group" --socket "$work/$masters" --masters "$masters") &
+    (enter proxy && RUST_LOG=error,steeldb=info exec "$steeldb" proxy "$work/group" \
+        --socket "$work/$masters" --masters "$masters") &
     started+=($!)
     for _ in {1..120}; do
         if tool "$masters" "'$programs/psql' -Xqc 'SELECT 1'" >/dev/null 2>&1; then break; fi

@@ -68,6 +68,10 @@ impl Service for Replica {
         asked.is_some_and(|(engine, query)| engine.register.is_fresh(query)).encode_to_vec().into()
     }
 
+    fn has_quick_queries(&self) -> bool {
+        true
+    }
+
     fn snapshot(&self) -> State {
         let Some(engine) = &self.engine else { return State::from(Header::default().encode_to_vec()) };
         let header = Header { register: engine.register.clone(), base_bytes: engine.base_bytes };

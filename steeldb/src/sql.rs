@@ -1,7 +1,8 @@
 //! Which statements a replica runs, and what it must know of them beforehand.
 //!
-//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words say
-//! what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup.sql` refuses in the database.
+//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement, and only self-contained
+//! texts are joined. So the first words say what it is, and no COMMIT can hide behind them. What words cannot show,
+//! `postgres/setup.sql` refuses in the database.
 
 mod target;
 mod tokens;

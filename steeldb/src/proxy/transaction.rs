@@ -1,4 +1,4 @@
-//! The client's part of the protocol: an ordered BEGIN, statements to the master, an ordered end.
+//! The client's part of the protocol: a BEGIN at a place in the order, statements to a master, an ordered end.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
