@@ -88,6 +88,7 @@ fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Gro
     assert!(listed.contains(&newcomer));
     assert_eq!(group.members(), [1, 2, 4, 5]);
     assert_eq!(writer.ok("SELECT balance - 7 FROM accounts WHERE k = 1"), written.to_string());
+    group.await_equal_tables();
     let changes = group.master_changes();
     assert_eq!(open.code("SELECT 1"), "40001");
     assert_eq!(group.master_changes(), changes, "the next master is not blamed");
