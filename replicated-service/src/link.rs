@@ -85,7 +85,7 @@ pub(crate) fn frame(message: &[u8]) -> Bytes {
 /// A message, and the seal of a request in it.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1024;
 
-/// Clients ping every second, and members answer at once.
+/// Clients ping every five seconds at least, and members answer at once.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 const PROGRESS_BYTES_MIN: usize = 256 << 10;

@@ -45,6 +45,9 @@ pub struct Client {
     calls: Calls,
     queries: Queries,
     ping_due: Time,
+    /// The call that was under way when a ping was last due, and how many pings were left out in a row.
+    awaited_before: Option<u64>,
+    pings_spared: u32,
     outputs: Vec<Output>,
 }
 
@@ -72,6 +75,8 @@ impl Client {
             calls: Calls::new(membership.view(), credentials),
             membership,
             ping_due: Time(0),
+            awaited_before: None,
+            pings_spared: 0,
             outputs: Vec::new(),
         }
     }
@@ -147,7 +152,7 @@ impl Client {
         self.calls.poll(now, &self.membership, self.serving, &mut self.outputs);
         if now >= self.ping_due {
             self.ping_due = now.after(PING_INTERVAL);
-            self.ping(self.membership.view().replicas().collect());
+            self.ping_if_needed();
         }
         std::mem::take(&mut self.outputs)
     }
@@ -156,6 +161,19 @@ impl Client {
     #[must_use]
     pub fn deadline(&self) -> Time {
         [self.calls.deadline(), self.queries.deadline()].into_iter().flatten().fold(self.ping_due, Time::min)
+    }
+
+    /// A member announces changes by itself. So one that serves is seldom pinged, unless a call is stuck.
+    fn ping_if_needed(&mut self) {
+        let awaited = self.calls.awaited();
+        let is_stuck = std::mem::replace(&mut self.awaited_before, awaited) == awaited && awaited.is_some();
+        let are_all_due = is_stuck || self.pings_spared >= PINGS_SPARED_MAX;
+        self.pings_spared = if are_all_due { 0 } else { self.pings_spared + 1 };
+        let members = self.membership.view().replicas();
+        let due: Voters = members.filter(|member| are_all_due || !self.serving.contains(*member)).collect();
+        if !due.is_empty() {
+            self.ping(due);
+        }
     }
 
     fn ping(&mut self, members: Voters) {
@@ -195,5 +213,8 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// How often a client asks each member for its status. A link that stays silent much longer is broken.
+/// How often a client asks a member for its status, if that does not serve or a call is stuck.
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Otherwise it leaves out so many pings after each. A link that stays silent much longer is broken.
+const PINGS_SPARED_MAX: u32 = 4;

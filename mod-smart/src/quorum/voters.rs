@@ -51,7 +51,7 @@ impl Voters {
 
     /// The members, in order.
     pub fn iter(self) -> impl Iterator<Item = ReplicaId> {
-        (0..REPLICAS_MAX as u16).map(ReplicaId).filter(move |&r| self.contains(r))
+        (0..REPLICAS_MAX as u16 - self.0.leading_zeros() as u16).map(ReplicaId).filter(move |&r| self.contains(r))
     }
 }
 

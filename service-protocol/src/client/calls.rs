@@ -112,7 +112,9 @@ impl Calls {
                 sequence: self.sequence,
             };
             let request = Request { id, body: flight.call.encode() }.seal(membership.view().group(), &**key);
-            (flight.request, flight.pause) = (Some(request.bytes().clone()), RESEND_PAUSE_MIN);
+            // A busy group must not get each request twice.
+            let pause = self.responders.patience().max(RESEND_PAUSE_MIN);
+            (flight.request, flight.pause) = (Some(request.bytes().clone()), pause);
         } else if now >= flight.resend_at {
             flight.pause = (flight.pause * 2).min(RESEND_PAUSE_MAX);
         } else {

@@ -50,9 +50,14 @@ impl Responders {
         }
         let is_survey = !self.is_measured || self.narrow_rounds >= NARROW_ROUNDS_MAX || preferred == serving;
         self.narrow_rounds = if is_survey { 0 } else { self.narrow_rounds + 1 };
-        let patience = (self.latency * PATIENCE_LATENCIES + NEGLIGIBLE).min(PATIENCE_MAX);
-        let (asked, widens_at) = if is_survey { (serving, None) } else { (preferred, Some(now.after(patience))) };
+        let (asked, widens_at) =
+            if is_survey { (serving, None) } else { (preferred, Some(now.after(self.patience()))) };
         Round { began: now, asked, widens_at, preferred, is_survey }
+    }
+
+    /// After how long a result is late.
+    pub(super) fn patience(&self) -> Duration {
+        self.latency * PATIENCE_LATENCIES + NEGLIGIBLE
     }
 
     /// Lets a round ask these members too, and returns those that it had not asked. Later rounds ask all, until
@@ -65,7 +70,7 @@ impl Responders {
 
     /// The answers of `agreeing` have made the result. They go to the front, and the chosen that had no part in it to the end.
     pub(super) fn on_result(&mut self, now: Time, round: &Round, agreeing: Voters) {
-        let taken = round.taken(now);
+        let taken = round.taken(now).min(LATENCY_MAX);
         if round.is_survey {
             (self.latency, self.is_measured) = (taken.max((self.latency + taken) / 2), true);
         }
@@ -88,7 +93,9 @@ const NARROW_ROUNDS_MAX: u32 = 64;
 
 /// The chosen are late after so many times the latency, and [`NEGLIGIBLE`].
 const PATIENCE_LATENCIES: u32 = 3;
-const PATIENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A result that took longer has met an outage, and says nothing about the next.
+const LATENCY_MAX: Duration = Duration::from_secs(1);
 
 /// A delay that any scheduler causes now and then.
 const NEGLIGIBLE: Duration = Duration::from_millis(2);

@@ -123,3 +123,16 @@ fn a_request_without_a_result_is_sent_again_to_members_that_have_replied_too() {
     let outputs = client.poll(client.deadline());
     assert!(matches!(outputs[..], [Output::Send(members, ToMember::Request { .. })] if members.len() == 4));
 }
+
+#[test]
+fn members_that_serve_are_pinged_every_five_seconds_and_every_second_while_a_call_is_stuck() {
+    let mut client = connected();
+    let pinged = |client: &mut Client, second: u64| {
+        let pings = client.poll(Time(second * 1_000_000_000)).into_iter();
+        pings.map(|it| if let Output::Send(to, ToMember::Ping { .. }) = it { to.len() } else { 0 }).sum::<usize>()
+    };
+    assert_eq!([1, 2, 3, 4, 5].map(|second| pinged(&mut client, second)), [0, 0, 0, 4, 0]);
+    client.on_disconnected(ReplicaId(3));
+    client.invoke(1, execute("a"));
+    assert_eq!([6, 7, 8].map(|second| pinged(&mut client, second)), [1, 4, 4]);
+}
