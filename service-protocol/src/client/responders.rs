@@ -15,7 +15,7 @@ pub(super) struct Responders {
     order: Vec<ReplicaId>,
     /// How long a result takes when all are asked. Other rounds do not count, or a slow member would set its own limit.
     latency: Duration,
-    /// Whether that figure has held since it was last measured.
+    /// Whether the last measurement bore that figure out, and no round was late since. Until then all are asked.
     is_measured: bool,
     /// The rounds since all were last asked.
     narrow_rounds: u32,
@@ -72,7 +72,10 @@ impl Responders {
     pub(super) fn on_result(&mut self, now: Time, round: &Round, agreeing: Voters) {
         let taken = round.taken(now).min(LATENCY_MAX);
         if round.is_survey {
-            (self.latency, self.is_measured) = (taken.max((self.latency + taken) / 2), true);
+            let was_late = taken > self.patience();
+            self.latency = taken.max((self.latency + taken) / 2);
+            // One pause of the group must not let a chosen member be as slow for hundreds of rounds.
+            self.is_measured = !was_late && self.latency <= taken * 2 + NEGLIGIBLE;
         }
         // Otherwise all callers would flock to the members that are a few microseconds nearer.
         if !round.is_survey || taken > NEGLIGIBLE {

@@ -146,3 +146,17 @@ fn where_latency_is_high_the_first_result_shows_whom_to_prefer() {
     assert!((0..5).all(|_| world.operate().0 == ROUND_TRIP * 100));
     assert_eq!(world.operate().1, [1, 3].map(ReplicaId).into_iter().collect());
 }
+
+#[test]
+fn one_slow_measurement_does_not_make_a_client_patient_for_long() {
+    for is_query in [true, false] {
+        let mut world = World::new(0, is_query);
+        world.manners = [Manner::Slow; 4];
+        world.operate();
+        world.manners = [Manner::Correct; 4];
+        (0..10).for_each(|_| _ = world.operate());
+        world.manners[1] = Manner::Mute;
+        let (taken, _) = world.operate();
+        assert!(ROUND_TRIP < taken && taken < ROUND_TRIP * 20, "{is_query}: {taken:?}");
+    }
+}
