@@ -19,7 +19,9 @@ pub const CALLERS_MAX: usize = 16 << 10;
 pub const CONNECTIONS_MAX: usize = 4096;
 
 /// Most callers and members whose sessions the consensus keeps open, so that no caller that stays busy loses its own.
-pub const OPEN_SESSIONS_MAX: usize = CONNECTIONS_MAX + 256;
+///
+/// It shapes the replicated state, so it must stay as it is even if [`CONNECTIONS_MAX`] changes.
+pub const OPEN_SESSIONS_MAX: usize = 4352;
 
 /// Most bytes of remembered results. The oldest are forgotten first.
 pub const REMEMBERED_BYTES_MAX: usize = 64 << 20;

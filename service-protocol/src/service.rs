@@ -34,7 +34,8 @@ pub trait Service: Send + 'static {
     fn restore(&mut self, state: State) -> Result<(), BadState>;
 
     /// Whether [`Service::query`] always returns within microseconds, as a look-up in memory does. It is then called on
-    /// the threads of the node's runtime while the service is idle, which saves two changes of thread.
+    /// the threads of the node's runtime while the service is idle, which saves two changes of thread. A slow
+    /// query would then hold up the member's votes and other connections.
     fn has_quick_queries(&self) -> bool {
         false
     }
