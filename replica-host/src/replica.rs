@@ -39,7 +39,7 @@ use mod_smart::own_votes::Retreat;
 use mod_smart::{Event, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
-use self::actions::LastDecision;
+use self::actions::Deferred;
 use self::checkpointing::Checkpointing;
 use self::clock::Clock;
 use self::decision_budget::DecisionBudget;
@@ -199,7 +199,7 @@ async fn launch<A: Application>(
     let (checkpoints, damage) = (&handle.checkpoints, Arc::clone(&handle.damage));
     let checkpointing = Checkpointing::new(Arc::clone(checkpoints), truncator, own_sender.clone(), faults.clone());
     pending_checkpoint.into_iter().for_each(|pending| checkpointing.save(pending));
-    let unacknowledged = (!setup.clients.need_acknowledgements()).then(actions::Unacknowledged::default);
+    let deferred = Deferred::new(setup.clients.need_acknowledgements());
     let performer = Performer {
         me,
         vote_key: setup.vote_key,
@@ -226,14 +226,7 @@ async fn launch<A: Application>(
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
-    let outbox = Outbox {
-        send_early,
-        batches,
-        last_decision: LastDecision::default(),
-        unacknowledged,
-        orphans: orphan_sender,
-        vote_guard,
-    };
+    let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, vote_guard };
     let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 

@@ -84,6 +84,37 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
+/// The records that wait for a later action.
+#[derive(Debug)]
+pub(crate) enum Deferred {
+    LastDecision(LastDecision),
+    Unacknowledged(Unacknowledged),
+}
+
+impl Deferred {
+    /// See [`crate::Clients::need_acknowledgements`].
+    pub(crate) fn new(need_acknowledgements: bool) -> Self {
+        match need_acknowledgements {
+            true => Self::LastDecision(LastDecision::default()),
+            false => Self::Unacknowledged(Unacknowledged::default()),
+        }
+    }
+
+    pub(crate) fn defer(&mut self, actions: Vec<Action>) -> Vec<Action> {
+        match self {
+            Self::LastDecision(kept) => kept.defer(actions),
+            Self::Unacknowledged(kept) => kept.defer(actions),
+        }
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Action> {
+        match self {
+            Self::LastDecision(kept) => kept.take(),
+            Self::Unacknowledged(kept) => kept.take(),
+        }
+    }
+}
+
 /// The record of the last decision, while no action has followed it.
 ///
 /// Nothing waits for that record, so it needs no sync of its own. It is written with the next actions, which are a

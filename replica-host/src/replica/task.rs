@@ -10,7 +10,7 @@ use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, R
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
-use crate::replica::actions::{LastDecision, Unacknowledged, name_open_sessions, split};
+use crate::replica::actions::{Deferred, name_open_sessions, split};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
 use crate::replica::disk_thread::queue::BatchSender;
@@ -109,10 +109,8 @@ pub(crate) struct Outbox<F, S> {
     pub send_early: S,
     /// Leads to the disk thread.
     pub batches: BatchSender<Vec<Action>>,
-    /// The record that waits for the next batch.
-    pub last_decision: LastDecision,
-    /// Takes its place if the clients need no acknowledgements.
-    pub unacknowledged: Option<Unacknowledged>,
+    /// The records that wait for the next batch.
+    pub deferred: Deferred,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
     /// Inspects the actions before they are passed on.
@@ -122,8 +120,7 @@ pub(crate) struct Outbox<F, S> {
 /// Offers the journal the last decision. If the process ends first, that instance is decided again after the restart.
 impl<F, S> Drop for Outbox<F, S> {
     fn drop(&mut self) {
-        let kept = self.unacknowledged.as_mut().map_or_else(|| self.last_decision.take(), Unacknowledged::take);
-        split(kept).into_iter().flatten().for_each(|batch| self.batches.try_send(batch));
+        split(self.deferred.take()).into_iter().flatten().for_each(|batch| self.batches.try_send(batch));
     }
 }
 
@@ -189,11 +186,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         name_open_sessions(|client| replica.lowest_session(client), &mut actions);
-        let due = match &mut outbox.unacknowledged {
-            Some(unacknowledged) => unacknowledged.defer(std::mem::take(&mut actions)),
-            None => outbox.last_decision.defer(std::mem::take(&mut actions)),
-        };
-        for batch in split(due).into_iter().flatten() {
+        for batch in split(outbox.deferred.defer(std::mem::take(&mut actions))).into_iter().flatten() {
             if outbox.batches.send(batch).await.is_err() {
                 return;
             }
@@ -353,8 +346,7 @@ mod tests {
         let outbox = Outbox {
             send_early,
             batches: batches.into(),
-            last_decision: LastDecision::default(),
-            unacknowledged: None,
+            deferred: Deferred::new(true),
             orphans: mpsc::channel(1).0,
             vote_guard: vote_guard(me, view),
         };
@@ -391,8 +383,7 @@ mod tests {
         let outbox = Outbox {
             send_early: drop,
             batches: batches.into(),
-            last_decision: LastDecision::default(),
-            unacknowledged: None,
+            deferred: Deferred::new(true),
             orphans: mpsc::channel(1).0,
             vote_guard,
         };

@@ -143,16 +143,16 @@ impl Driver {
     pub(super) fn describe_members(&self) -> String {
         let inner = self.lock();
         let membership = inner.protocol.membership();
-        let members = membership.view().replicas().zip(membership.members());
-        let absent =
-            members.filter(|(replica, _)| !inner.protocol.serving().contains(*replica)).map(|(replica, it)| {
+        let absent = membership.places().filter(|(replica, _)| !inner.protocol.serving().contains(*replica)).map(
+            |(replica, it)| {
                 let why = match inner.links.get(&replica) {
                     Some(Ok(_)) => "it runs, but has not begun to order under this membership",
                     Some(Err(why)) => why,
                     None => "it does not answer",
                 };
                 format!("member {} at {}: {why}", it.id, it.address)
-            });
+            },
+        );
         let absent = absent.collect::<Vec<_>>().join("; ");
         if absent.is_empty() { "all members are connected".to_owned() } else { absent }
     }
@@ -205,8 +205,9 @@ impl Driver {
     }
 
     fn dial_all(self: &Arc<Self>, membership: &Membership) -> JoinSet<()> {
-        let members = membership.view().replicas().zip(membership.members().to_vec());
-        members.map(|(replica, member)| Arc::clone(self).keep_link(membership.number(), replica, member)).collect()
+        let keep =
+            |(replica, member): (_, &Member)| Arc::clone(self).keep_link(membership.number(), replica, member.clone());
+        membership.places().map(keep).collect()
     }
 
     async fn keep_link(self: Arc<Self>, membership: u64, replica: ReplicaId, member: Member) {
@@ -274,9 +275,7 @@ impl Inner {
     }
 
     fn ask(&self, id: u32, question: &ToMember) -> Result<ReplicaId, Error> {
-        let membership = self.protocol.membership();
-        let mut members = membership.view().replicas().zip(membership.members());
-        match members.find(|(_, member)| member.id == id) {
+        match self.protocol.membership().places().find(|(_, member)| member.id == id) {
             None => Err(Error::Unreachable(format!("the service has no member {id}"))),
             Some((replica, _))
                 if self.protocol.serving().contains(replica) && self.send(replica, frame(&question.encode())) =>
