@@ -21,6 +21,9 @@ pub const DEPOSAL_BURST: u64 = 3;
 pub const DEPOSAL_PAUSE_MS: u64 = 10_000;
 pub const DEPOSERS_MAX: usize = 1024;
 
+/// The verdicts of checks that a replica keeps for clients to ask.
+pub const CHECKS_MAX: usize = 1 << 16;
+
 /// A shorter log is not worth a new base.
 pub const LOG_BYTES_MIN: u64 = 4 << 20;
 

@@ -80,6 +80,9 @@ pub struct Outcome {
     /// The spare transactions that were opened.
     #[prost(uint64, repeated, tag = "7")]
     pub spares: Vec<u64>,
+    /// The number of [`Verdict::Checked`], from 1.
+    #[prost(uint64, tag = "8")]
+    pub check: u64,
 }
 
 /// The query whether a spare transaction is as good as one that begins now. Its result is a `bool`.
@@ -114,6 +117,11 @@ pub enum Verdict {
     Conflict = 2,
     /// The statements have other answers than the client names.
     Refuted = 3,
+    /// It keeps nothing, and each replica tells its own verdict on a [`Question`].
+    ///
+    /// The library keeps results in its checkpoints, and stops a replica whose checkpoint differs. A query that is not
+    /// deterministic must not cause that.
+    Checked = 4,
 }
 
 /// A question to the master, whose reply is an [`Answer`]. Without a step it asks for a sign of life.
@@ -128,6 +136,9 @@ pub struct Question {
     /// The master first waits until it has seen this many transactions write.
     #[prost(uint64, tag = "3")]
     pub commits: u64,
+    /// Unless zero, it asks any replica for the [`Outcome`] of this check instead. The reply is empty if it has none.
+    #[prost(uint64, tag = "4")]
+    pub check: u64,
 }
 
 /// One statement with all that it needs: no prepared statement or setting outlives it at a replica.
@@ -228,6 +239,11 @@ impl Failure {
 
     pub(crate) fn is_conflict(&self) -> bool {
         self.code.starts_with("40")
+    }
+
+    /// Whether it is of a foreign key, or of a unique or exclusion constraint. They also see rows newer than the snapshot.
+    pub(crate) fn sees_later_commits(&self) -> bool {
+        matches!(&self.code[..], "23001" | "23503" | "23505" | "23P01")
     }
 
     /// Whether it comes of the master's timing or resources, so that no other replica could confirm it.

@@ -1,6 +1,7 @@
 //! The proxy: to an application it is a PostgreSQL server, and to the replicas a client. Only the application trusts it.
 
 mod block;
+mod checks;
 mod claims;
 mod local;
 mod masters;
@@ -51,18 +52,20 @@ impl Proxy {
 
     /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.
     pub async fn serve(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let result = self.converse(&mut stream).await;
+        let mut session = Session::new(self.0.clone());
+        let result = Self::converse(&mut session, &mut stream).await;
         if let Err(error) = &result {
             let mut output = BytesMut::new();
             put_failure(&mut output, "FATAL", &Failure::new("08P01", error.to_string()));
             let _ = stream.write_all(&output).await;
         }
+        drop(stream);
+        session.close().await;
         result
     }
 
-    async fn converse(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    async fn converse(session: &mut Session, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         greet(stream).await?;
-        let mut session = Session::new(self.0.clone());
         let (mut input, mut frames, mut bytes) = (BytesMut::new(), Vec::new(), 0);
         loop {
             let Some(frame) = wire::take(&mut input, MESSAGE_BYTES_MAX)? else {

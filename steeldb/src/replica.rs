@@ -145,7 +145,7 @@ impl Engine {
         for _ in 0..if wants_spares { SPARES } else { 0 } {
             outcome.spares.extend(self.begin(Register::begin_spare, &owner, now_ms).await?);
         }
-        self.master.announce(self.register.begun, self.register.commits);
+        self.master.announce(&self.register);
         self.database.settle().await?;
         Ok(Outcome { master: self.master_at(at), term: self.register.term, commits: self.register.commits, ..outcome })
     }
@@ -190,7 +190,12 @@ impl Engine {
             self.judge(&open, &script, &finish.digest, is_kept).await?
         };
         self.close(finish.transaction).await?;
-        if !is_kept || outcome.verdict() != Verdict::Done {
+        if !is_kept {
+            self.register.checks += 1;
+            self.master.remember(self.register.checks, outcome.verdict());
+            return Ok(Outcome { check: self.register.checks, ..Outcome::of(Verdict::Checked) });
+        }
+        if outcome.verdict() != Verdict::Done {
             return Ok(outcome);
         }
         self.register.commits += 1;
@@ -237,10 +242,10 @@ impl Engine {
     ) -> Result<Outcome> {
         let verdict = match self.database.replay(Some(open.snapshot), open.time_ms, script).await? {
             Replayed::Conflict => Verdict::Conflict,
-            Replayed::Digest(digest) if digest == claimed => Verdict::Done,
-            Replayed::Digest(_) if script.iter().all(|(_, statement)| statement.is_stable) => Verdict::Refuted,
+            Replayed::Answers { digest, .. } if digest == claimed => Verdict::Done,
+            Replayed::Answers { is_stable: true, .. } if script.iter().all(|(_, it)| it.is_stable) => Verdict::Refuted,
             // A correct master may have given these answers at the time.
-            Replayed::Digest(_) => Verdict::Conflict,
+            Replayed::Answers { .. } => Verdict::Conflict,
         };
         if verdict != Verdict::Done || !is_kept {
             return self.database.roll_back().await.map(|()| Outcome::of(verdict));
@@ -319,7 +324,7 @@ impl Engine {
             tracing::info!("the database is rebuilt from a base and {logged} transactions");
         }
         // The open transactions are not admitted: this replica has lost what it ran of them.
-        master.announce(register.begun, register.commits);
+        master.announce(&register);
         Ok(Self { master, database, register, history, base_bytes, schema })
     }
 }

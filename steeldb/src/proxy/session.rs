@@ -83,6 +83,11 @@ impl Session {
         }
     }
 
+    /// Rolls back what is open, with its check: else a master that makes an application give up is never found out.
+    pub async fn close(mut self) {
+        let _ = self.block.run_local(&Local::Rollback).await;
+    }
+
     async fn dispatch_all(&mut self, frames: &[Frame]) -> Result<(), Failure> {
         if self.is_skipping {
             return Ok(());

@@ -8,6 +8,7 @@ use prost::Message;
 use replicated_service::Client;
 use tokio::time::{sleep, timeout};
 
+use super::checks;
 use super::claims::{Claimant, Claims};
 use super::masters::{Masters, Records};
 use super::order::{ABORT_DELAY, Begun, LINGER, Order};
@@ -60,6 +61,8 @@ pub struct Transaction {
     script: Vec<Step>,
     bytes: usize,
     transcript: Transcript,
+    /// Whether an answer is an error that a commit since may have made untrue. The replicas see only the hash.
+    may_be_outdated: bool,
     /// How soon the replicas must hear of it if it is dropped, unless it has ended.
     abort_within: Option<Duration>,
     pub has_written: bool,
@@ -93,6 +96,7 @@ impl Transaction {
             script: Vec::new(),
             bytes: 0,
             transcript: Transcript::default(),
+            may_be_outdated: false,
             abort_within: Some(ABORT_DELAY),
             has_written: false,
             group,
@@ -112,9 +116,9 @@ impl Transaction {
             Some(target) if self.claimant.claim(target).await => self.group.order.commits(),
             _ => 0,
         };
-        let question = Question { transaction: self.begun.transaction, step: Some(step), commits };
+        let question = Question { transaction: self.begun.transaction, step: Some(step), commits, check: 0 };
         let answer = loop {
-            let reply = self.ask(question.encode_to_vec().into()).await.filter(|reply| !reply.is_empty());
+            let reply = self.ask(&question).await.filter(|reply| !reply.is_empty());
             if let Some(answer) = reply.and_then(|reply| Answer::decode(reply).ok()) {
                 break answer;
             }
@@ -134,6 +138,7 @@ impl Transaction {
             return Err(self.count(failure.clone()).await);
         }
         self.transcript.add(&answer, order);
+        self.may_be_outdated |= answer.failure.as_ref().is_some_and(Failure::sees_later_commits);
         self.script.extend(question.step);
         Ok(answer)
     }
@@ -147,13 +152,13 @@ impl Transaction {
     }
 
     /// A statement may take long, as long as the master shows signs of life.
-    async fn ask(&self, question: Bytes) -> Option<Bytes> {
+    async fn ask(&self, question: &Question) -> Option<Bytes> {
         let (client, patience, master) = (&self.group.order.client, self.group.patience, self.master);
         let silence = async {
             let deadline = Instant::now() + STATEMENT_TIME_MAX + 2 * patience;
             while Instant::now() < deadline {
                 sleep(SIGN_OF_LIFE_PAUSE).await;
-                let probe = Question { transaction: self.begun.transaction, ..Question::default() }.encode_to_vec();
+                let probe = Question { step: None, ..*question }.encode_to_vec();
                 if !matches!(timeout(patience, client.ask(master, probe)).await, Ok(Ok(_))) {
                     return;
                 }
@@ -161,7 +166,7 @@ impl Transaction {
         };
         tokio::select! {
             biased;
-            reply = client.ask(master, question) => reply.ok(),
+            reply = client.ask(master, question.encode_to_vec()) => reply.ok(),
             () = silence => None,
         }
     }
@@ -173,16 +178,22 @@ impl Transaction {
         let unknown = |why| Failure::new("08007", format!("{why}; the transaction may or may not commit"));
         let outcome = self.group.order.invoke(Action::Finish(finish)).await.map_err(unknown)?;
         self.abort_within = None;
-        match outcome.verdict() {
+        let verdict = match outcome.verdict() {
+            Verdict::Checked => checks::verdict(&self.group.order.client, outcome.check).await,
+            verdict => Some(verdict),
+        };
+        match verdict.ok_or_else(|| Failure::retry("too few replicas give the same verdict on the answers"))? {
             Verdict::Done if self.has_written && end == End::Commit => {
                 self.group.records().on_write(self.master);
                 Ok(())
             }
             Verdict::Done => Ok(()),
-            Verdict::Conflict => {
+            Verdict::Refuted if !self.may_be_outdated => {
+                Err(self.depose("gave answers that the other replicas do not confirm").await)
+            }
+            Verdict::Conflict | Verdict::Refuted | Verdict::Checked => {
                 Err(self.count(Failure::retry("the transaction was too old, or its answers no longer hold")).await)
             }
-            Verdict::Refuted => Err(self.depose("gave answers that the other replicas do not confirm").await),
             Verdict::Failed => {
                 let why = if outcome.code == "53100" { "the database is full" } else { "a deferred constraint fails" };
                 Err(Failure::new(&outcome.code, format!("the transaction is rolled back: {why}")))

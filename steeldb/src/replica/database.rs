@@ -41,7 +41,11 @@ pub struct Database {
 
 /// The answers of a transaction that was run again.
 pub enum Replayed {
-    Digest(Bytes),
+    /// They are not stable if one is an error that may come of a commit after the snapshot.
+    Answers {
+        digest: Bytes,
+        is_stable: bool,
+    },
     Conflict,
 }
 
@@ -113,7 +117,7 @@ impl Database {
             let mut transcript = Transcript::default();
             let work = connection.run_joined((name, time_ms), &texts, |at, it| transcript.add(it, script[at].1.order));
             match self.precedence.enforce(process, work).await? {
-                None => return Ok(Replayed::Digest(transcript.digest())),
+                None => return Ok(Replayed::Answers { digest: transcript.digest(), is_stable: true }),
                 Some(failure) if failure.is_conflict() => return Ok(Replayed::Conflict),
                 // Only a run step by step tells whose error it is.
                 Some(failure) => check_health(&failure)?,
@@ -132,6 +136,7 @@ impl Database {
         let work = async {
             connection.ready().await?;
             let (mut transcript, mut has_conflict, mut is_skipping) = (Transcript::default(), false, false);
+            let mut is_stable = true;
             for (at, (step, statement)) in script.iter().enumerate() {
                 if !is_skipping {
                     let answer = connection.answer(step.mode()).await?;
@@ -139,6 +144,7 @@ impl Database {
                     if let Some(failure) = &answer.failure {
                         check_health(failure)?;
                         has_conflict |= failure.is_conflict();
+                        is_stable &= !failure.sees_later_commits();
                         is_skipping = failure.code != Failure::OVERSIZED;
                     }
                 }
@@ -147,7 +153,11 @@ impl Database {
                     is_skipping = false;
                 }
             }
-            Ok(if has_conflict { Replayed::Conflict } else { Replayed::Digest(transcript.digest()) })
+            Ok(if has_conflict {
+                Replayed::Conflict
+            } else {
+                Replayed::Answers { digest: transcript.digest(), is_stable }
+            })
         };
         self.precedence.enforce(process, work).await
     }

@@ -12,9 +12,9 @@ use replicated_service::{Caller, Direct, PublicKey};
 use tokio::sync::watch;
 
 use super::DATABASE;
-use super::register::{Open, Owner, owner};
-use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
-use crate::messages::{Answer, Failure, Question, Step, Transcript};
+use super::register::{Open, Owner, Register, owner};
+use crate::limits::{CHECKS_MAX, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
+use crate::messages::{Answer, Failure, Outcome, Question, Step, Transcript, Verdict};
 use crate::postgres::{Connection, Role};
 use crate::sql::{self, Statement};
 
@@ -26,10 +26,19 @@ pub struct Master(Arc<Shared>);
 
 struct Shared {
     socket: PathBuf,
-    /// How many transactions this replica has seen begin, and write.
-    seen: watch::Sender<(u64, u64)>,
+    seen: watch::Sender<Seen>,
+    /// This replica's verdicts of the last checks, by their numbers.
+    verdicts: Mutex<BTreeMap<u64, Verdict>>,
     transactions: Mutex<BTreeMap<u64, Slot>>,
     idle: Mutex<Vec<Connection>>,
+}
+
+/// How far this replica has come, by the counts of the register.
+#[derive(Default)]
+struct Seen {
+    begun: u64,
+    commits: u64,
+    checks: u64,
 }
 
 struct Slot {
@@ -64,11 +73,17 @@ impl Direct for Master {
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
         let master = self.clone();
         Box::pin(async move {
-            let Ok(Question { transaction, step, commits }) = Question::decode(question) else { return Bytes::new() };
+            let Ok(question) = Question::decode(question) else { return Bytes::new() };
             // A master that lags gives no sign of life either. An empty reply to a statement says that it is unfit.
-            let (true, Some(step)) = (master.has_seen(transaction, commits).await, step) else { return Bytes::new() };
+            if !master.catches_up_with(&question).await {
+                return Bytes::new();
+            }
+            if let Some(&verdict) = lock(&master.0.verdicts).get(&question.check) {
+                return Outcome::of(verdict).encode_to_vec().into();
+            }
+            let Some(step) = question.step else { return Bytes::new() };
             master
-                .speculate(transaction, owner(client, caller), step)
+                .speculate(question.transaction, owner(client, caller), step)
                 .await
                 .unwrap_or_else(Answer::from)
                 .encode_to_vec()
@@ -79,14 +94,16 @@ impl Direct for Master {
 
 impl Master {
     pub(super) fn new(socket: PathBuf) -> Self {
-        let (transactions, idle) = Default::default();
-        Self(Arc::new(Shared { socket, seen: watch::Sender::default(), transactions, idle }))
+        let (verdicts, transactions, idle) = Default::default();
+        Self(Arc::new(Shared { socket, seen: watch::Sender::default(), verdicts, transactions, idle }))
     }
 
-    /// The client may have heard of its BEGIN from faster replicas.
-    async fn has_seen(&self, transaction: u64, commits: u64) -> bool {
+    /// The client may have heard of its operation from faster replicas.
+    async fn catches_up_with(&self, asked: &Question) -> bool {
         let mut seen = self.0.seen.subscribe();
-        let caught_up = seen.wait_for(|seen| seen.0 >= transaction && seen.1 >= commits);
+        let caught_up = seen.wait_for(|seen| {
+            seen.begun >= asked.transaction && seen.commits >= asked.commits && seen.checks >= asked.check
+        });
         tokio::time::timeout(STATEMENT_TIME_MAX, caught_up).await.is_ok()
     }
 
@@ -155,8 +172,16 @@ impl Master {
         lock(&self.0.transactions).insert(transaction, slot);
     }
 
-    pub(super) fn announce(&self, begun: u64, commits: u64) {
-        self.0.seen.send_replace((begun, commits));
+    pub(super) fn announce(&self, register: &Register) {
+        self.0.seen.send_replace(Seen { begun: register.begun, commits: register.commits, checks: register.checks });
+    }
+
+    pub(super) fn remember(&self, check: u64, verdict: Verdict) {
+        let mut verdicts = lock(&self.0.verdicts);
+        verdicts.insert(check, verdict);
+        if verdicts.len() > CHECKS_MAX {
+            verdicts.pop_first();
+        }
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -192,7 +217,7 @@ impl Master {
     }
 
     pub(super) fn clear(&self) {
-        self.announce(0, 0);
+        self.0.seen.send_replace(Seen::default());
         lock(&self.0.transactions).clear();
         lock(&self.0.idle).clear();
     }

@@ -24,6 +24,9 @@ pub struct Register {
     /// For each client's key that replaced a master lately, when that is forgotten.
     #[prost(btree_map = "string, uint64", tag = "5")]
     deposers: BTreeMap<String, u64>,
+    /// How many transactions were checked that keep nothing.
+    #[prost(uint64, tag = "6")]
+    pub checks: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

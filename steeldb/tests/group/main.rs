@@ -21,8 +21,10 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     transactions_have_snapshot_isolation(&group);
     a_transaction_sees_what_another_proxy_has_just_committed(&group);
     transactions_at_different_masters_exclude_each_other(&group);
+    a_race_for_a_key_is_a_conflict_and_no_lie(&group);
     the_master_does_not_commit_an_answer_that_has_gone_stale(&group);
     a_faulty_client_gets_one_verdict_from_all(&group);
+    the_verdict_on_a_query_stays_out_of_the_ordered_result(&group);
     group.await_equal_tables();
     assert_eq!(group.master_changes(), 0);
 
@@ -34,8 +36,8 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     concurrent_transfers_lose_nothing(&group);
     group.await_that("member 3 makes a base", || group.log(3).contains("a new base"));
 
-    a_lying_master_is_replaced_and_its_lie_never_commits(&group);
     a_liar_among_all_masters_is_shunned(&group);
+    a_lying_master_is_replaced_and_its_lie_never_commits(&group);
     group.kill(1);
     group.wipe(1);
     group.start_replica(1);
@@ -156,13 +158,44 @@ fn transactions_at_different_masters_exclude_each_other(group: &Group) {
     assert_eq!(late.ok("SELECT balance FROM accounts WHERE k = 4"), "4");
 }
 
-/// Member 1 still has the wrong balance, and is no longer the group's master.
+/// Constraints see rows that are newer than the snapshot, so a correct master's answer can be untrue at the end.
+fn a_race_for_a_key_is_a_conflict_and_no_lie(group: &Group) {
+    let (mut early, mut late) = (group.connect_to(PROXY_TO_ALL), group.connect_to(PROXY_TO_ALL));
+    let insert = "INSERT INTO accounts VALUES (5, 0)";
+    early.ok(&format!("BEGIN; {insert}"));
+    late.ok(insert);
+    assert_eq!(early.code("COMMIT"), "40001");
+    assert_eq!(early.code(&format!("BEGIN; {insert}")), "23505");
+    late.ok("DELETE FROM accounts WHERE k = 5");
+    early.ok("ROLLBACK");
+    assert!(!group.log(PROXY_TO_ALL).contains("gave answers"));
+}
+
+/// Sets a balance at one member. The write after it keeps later transactions from sharing an older snapshot.
+fn tamper(group: &Group, member: u32, balance: &str) {
+    group.behind_the_protocol(member, &format!("UPDATE accounts SET balance = {balance} WHERE k = 3")).unwrap();
+    group.connect().ok("UPDATE notes SET note = note WHERE k = 1");
+}
+
+/// The liars only read meanwhile, so their checkpoints stay those of the others, and the later cases need them.
 fn a_liar_among_all_masters_is_shunned(group: &Group) {
-    let mut psql = group.connect_to(PROXY_TO_ALL);
-    for _ in 0..8 {
-        assert_ne!(psql.ok("SELECT balance FROM accounts WHERE k = 3"), "1000000");
+    let read = "SELECT balance FROM accounts WHERE k = 3";
+    let truth = group.connect().ok(read);
+    // The first lie is told to a connection that ends without a ROLLBACK.
+    for (liar, begin) in [(4, "BEGIN;"), (3, "")] {
+        group.await_equal_tables();
+        tamper(group, liar, "2000000");
+        group.await_that("the liar is found out", || {
+            let shown = group.connect_to(PROXY_TO_ALL).ok(&format!("{begin} {read}"));
+            assert!(shown == truth || !begin.is_empty());
+            group.log(PROXY_TO_ALL).contains(&format!("member {liar}, gave answers"))
+        });
+        let mut psql = group.connect_to(PROXY_TO_ALL);
+        for _ in 0..4 {
+            assert_eq!(psql.ok(&format!("BEGIN; {read}; COMMIT")), truth);
+        }
+        tamper(group, liar, &truth);
     }
-    assert_eq!(group.log(PROXY_TO_ALL).matches("member 1, gave answers").count(), 1);
 }
 
 fn statements_behave_as_on_one_database(group: &Group) {
@@ -254,7 +287,8 @@ fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
             // Nor does the master commit when it is asked to directly.
             if verdict != Verdict::Done {
                 for sql in ["DELETE FROM notes; COMMIT", "COMMIT"] {
-                    let question = Question { transaction, step: Some(Step::run(sql)), commits: 0 }.encode_to_vec();
+                    let question =
+                        Question { transaction, step: Some(Step::run(sql)), ..Question::default() }.encode_to_vec();
                     assert!(Answer::decode(client.ask(1, question).await.unwrap()).unwrap().failure.is_some());
                 }
             }
@@ -267,6 +301,21 @@ fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
     });
     assert_eq!(holder.code("COMMIT"), "40001");
     assert_eq!(holder.ok("SELECT balance, (SELECT count(*) FROM notes) FROM accounts WHERE k = 2"), "55|1");
+}
+
+/// Results are in checkpoints, so a replica whose result differs would stop.
+fn the_verdict_on_a_query_stays_out_of_the_ordered_result(group: &Group) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        let transaction = order(Action::Begin(())).await.transaction;
+        let finish = Finish { transaction, script: vec![Step::run("SELECT 1")], digest: Bytes::new(), commit: true };
+        let outcome = order(Action::Finish(finish)).await;
+        assert_eq!(outcome.verdict(), Verdict::Checked);
+        let question = Question { check: outcome.check, ..Question::default() }.encode_to_vec();
+        assert_eq!(Outcome::decode(client.ask(2, question).await.unwrap()).unwrap().verdict(), Verdict::Refuted);
+    });
 }
 
 fn concurrent_transfers_lose_nothing(group: &Group) {
@@ -289,7 +338,7 @@ fn a_lying_master_is_replaced_and_its_lie_never_commits(group: &Group) {
     let mut psql = group.connect();
     let truth = psql.ok(read);
     group.await_equal_tables();
-    group.behind_the_protocol(1, "UPDATE accounts SET balance = 1000000 WHERE k = 3").unwrap();
+    tamper(group, 1, "1000000");
     // Outside a block the lie is not shown, also if its transaction ends unchecked: here for being too long.
     let (rows, code, _) = psql.run(&format!("{read} \\; SELECT '{}'", "x".repeat(12 << 20)));
     assert_eq!((&rows[..], &code[..]), ("", "53400"));
