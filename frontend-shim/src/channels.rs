@@ -23,7 +23,9 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, LedgerError};
 use block_store::tentative_blocks::TentativeBlocks;
-use fabric_channel::ChannelConfig;
+use bytes::Bytes;
+use channel_life::Signers;
+use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
@@ -90,6 +92,7 @@ pub struct Channel {
     ledger: Arc<Ledger>,
     state: watch::Sender<ChannelState>,
     outages: Outages,
+    signers: ArcSwap<Signers>,
     governed: Governed,
     level: ChannelLevel,
     settings: ArcSwapOption<ChannelSettings>,
@@ -198,6 +201,7 @@ impl Channels {
             ledger,
             state: watch::Sender::new(ChannelState::Opening),
             outages: Outages::default(),
+            signers: ArcSwap::default(),
             governed: Governed::default(),
             level: ChannelLevel::default(),
             settings: ArcSwapOption::empty(),
@@ -318,6 +322,23 @@ impl Channel {
             let advice = settings.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
             info!("channel {}: {settings}{advice}", self.id);
         }
+    }
+
+    /// Who is known to sign its blocks as whom.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signers(&self) -> Arc<Signers> {
+        self.signers.load_full()
+    }
+
+    /// Notes the serialized identity by which a consenter signs its blocks now.
+    #[doc(hidden)]
+    pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
+        self.signers.rcu(|known| {
+            let mut next = Signers::clone(known);
+            next.learn(consenter, identity.clone());
+            next
+        });
     }
 
     /// Whether envelopes are taken in this process.

@@ -15,7 +15,7 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 14] = [
+const PRODUCT: [&str; 15] = [
     "input-files",
     "mod-smart",
     "replica-host",
@@ -25,6 +25,7 @@ const PRODUCT: [&str; 14] = [
     "fabric-proto",
     "fabric-channel",
     "frontend-client",
+    "channel-life",
     "block-store",
     "blockcutter",
     "channel-tool",
@@ -126,8 +127,15 @@ fn nothing_knows_the_machine_it_was_made_on() {
 /// The dependency list is the other half of the promise that `clippy.toml` makes.
 #[test]
 fn the_pure_crates_depend_on_nothing_that_can_act() {
-    for member in ["blockcutter", "fabric-channel", "fabric-proto", "frontend-client", "mod-smart", "service-protocol"]
-    {
+    for member in [
+        "blockcutter",
+        "channel-life",
+        "fabric-channel",
+        "fabric-proto",
+        "frontend-client",
+        "mod-smart",
+        "service-protocol",
+    ] {
         let folder = workspace().join(member);
         assert!(folder.join("clippy.toml").exists(), "{member} has no clippy.toml");
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();

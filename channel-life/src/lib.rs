@@ -1,0 +1,10 @@
+//! The decisions about a channel's life.
+//!
+//! The crate is pure: it reads no clock and touches no socket or file. It is the inside of our programs, and nothing in
+//! it is promised to other programs.
+#![forbid(unsafe_code)]
+#![doc(hidden)]
+
+mod signers;
+
+pub use self::signers::Signers;
