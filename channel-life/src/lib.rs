@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![doc(hidden)]
 
+pub mod guard;
 mod signers;
 
 pub use self::signers::Signers;

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use fabric_channel::Consenter;
-use fabric_proto::msp::SerializedIdentity;
-use prost::Message as _;
+use fabric_channel::{Consenter, serialise};
 
 /// What is known about who signs as whom. A BFT configuration names the identities. On type etcdraft only the members
 /// can tell.
@@ -13,6 +11,8 @@ use prost::Message as _;
 pub struct Signers {
     /// Serialized identities by the pinned key of their consenter, which outlasts a change of positions.
     learnt: BTreeMap<Bytes, Bytes>,
+    /// Does this process hear from the members? Then it is worth waiting for an identity that is not known yet.
+    is_listening: bool,
 }
 
 impl Signers {
@@ -21,13 +21,28 @@ impl Signers {
         self.learnt.insert(consenter.pinned_key().clone(), identity);
     }
 
+    /// Notes that members will tell their identities from now on.
+    pub const fn listen(&mut self) {
+        self.is_listening = true;
+    }
+
+    pub(crate) const fn is_listening(&self) -> bool {
+        self.is_listening
+    }
+
     /// The serialized identity that peers see in the block signatures of `consenter`, if it is known.
     #[must_use]
     pub fn of(&self, consenter: &Consenter) -> Option<Bytes> {
-        let Some(named) = &consenter.identity else {
-            return self.learnt.get(consenter.pinned_key()).cloned();
-        };
-        let identity = SerializedIdentity { mspid: consenter.msp_id.clone()?, id_bytes: named.pem.clone() };
-        Some(identity.encode_to_vec().into())
+        match &consenter.identity {
+            Some(named) => Some(serialise(consenter.msp_id.as_ref()?, &named.pem)),
+            None => self.learnt(consenter).cloned(),
+        }
+    }
+
+    /// The serialized identity that the node of `consenter` was last seen with. On type BFT it may be a renewal of the
+    /// configured one.
+    #[must_use]
+    pub fn learnt(&self, consenter: &Consenter) -> Option<&Bytes> {
+        self.learnt.get(consenter.pinned_key())
     }
 }

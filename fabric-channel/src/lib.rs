@@ -111,6 +111,8 @@ pub use policy::tree::{PolicyTree, PolicyTreeError};
 pub use update::bft_rules::BftUpdateError;
 pub use update::config_change::{self, ConfigChange};
 pub use update::maintenance::MaintenanceError;
+#[doc(hidden)]
+pub use update::raft_rules::check_raft_metadata;
 pub use update::raft_rules::{ExpiryCheck, RaftMetadataError};
 pub use update::transition::TransitionError;
 pub use update::{config_transaction, consenter_set, group_marks};

@@ -76,6 +76,17 @@ impl NodeOus {
         self.is_enabled && self.admin.is_some()
     }
 
+    /// The roles for which there is a unit; none while node OUs are off.
+    pub(crate) fn marked(&self) -> MarkedRoles {
+        let is_marked = |role: &Option<OuIdentifier>| self.is_enabled && role.is_some();
+        MarkedRoles {
+            client: is_marked(&self.client),
+            peer: is_marked(&self.peer),
+            admin: is_marked(&self.admin),
+            orderer: is_marked(&self.orderer),
+        }
+    }
+
     /// The roles that units stand for, by name alone; none while node OUs are off.
     pub(crate) fn roles(&self, units: &[OuIdentifier]) -> MarkedRoles {
         let carries = |role: &Option<OuIdentifier>| {

@@ -91,6 +91,8 @@ impl Policy {
 pub struct SignaturePolicy {
     rule: Rule,
     principals: Vec<Principal>,
+    /// For each principal, whether the MSPs allow an identity that satisfies it.
+    possible: Vec<bool>,
 }
 
 /// A node of the tree.
@@ -121,10 +123,15 @@ impl SignaturePolicy {
             return Err(PolicyError::Version(envelope.version));
         }
         let rule = envelope.rule.as_ref().ok_or(PolicyError::EmptyRule)?;
-        Ok(Self {
-            rule: Rule::compile(rule, envelope.identities.len(), 0)?,
-            principals: envelope.identities.iter().map(|principal| Principal::compile(principal, msps)).collect(),
-        })
+        let rule = Rule::compile(rule, envelope.identities.len(), 0)?;
+        let principals: Vec<_> = envelope.identities.iter().map(|it| Principal::compile(it, msps)).collect();
+        let possible = principals.iter().zip(&envelope.identities).map(|(it, written)| it.is_possible(written, msps));
+        Ok(Self { rule, possible: possible.collect(), principals })
+    }
+
+    /// Whether the MSPs allow an identity that satisfies the principal with this index.
+    pub(crate) fn is_possible(&self, principal: usize) -> bool {
+        self.possible[principal]
     }
 
     pub(crate) const fn rule(&self) -> &Rule {
@@ -293,7 +300,7 @@ impl ImplicitMetaPolicy {
     }
 }
 
-fn sum_of_smallest(count: usize, numbers: impl Iterator<Item = usize>) -> Option<usize> {
+pub(crate) fn sum_of_smallest(count: usize, numbers: impl Iterator<Item = usize>) -> Option<usize> {
     let mut numbers: Vec<usize> = numbers.collect();
     numbers.sort_unstable();
     numbers.get(..count).map(|smallest| smallest.iter().fold(0, |sum: usize, number| sum.saturating_add(*number)))

@@ -84,6 +84,43 @@ impl Principal {
         compiled.unwrap_or(Self::Never)
     }
 
+    /// False if no identity can satisfy this principal, whatever the authorities issue. It was compiled from `written`.
+    pub(crate) fn is_possible(&self, written: &MspPrincipal, msps: &Msps) -> bool {
+        match self {
+            Self::Identity(_) => msps.deserialise(&written.principal).is_ok_and(|named| named.roles().member),
+            _ => self.has_its_role(msps),
+        }
+    }
+
+    fn has_its_role(&self, msps: &Msps) -> bool {
+        match self {
+            Self::Role { msp_id, role } => msps.msp(msp_id).is_some_and(|msp| {
+                let marked = msp.node_ous().marked();
+                match role {
+                    Role::Member => true,
+                    Role::Admin => marked.admin || !msp.admins().is_empty(),
+                    Role::Client => marked.client,
+                    Role::Peer => marked.peer,
+                    Role::Orderer => marked.orderer,
+                }
+            }),
+            Self::OrganizationalUnit { msp_id, .. } => msps.msp(msp_id).is_some(),
+            Self::All(parts) => parts.iter().all(|part| part.has_its_role(msps)),
+            Self::Identity(_) | Self::Nominal => true,
+            Self::Never => false,
+        }
+    }
+
+    /// False if it asks for an identity of another MSP than these.
+    pub(crate) fn admits_msp(&self, is_among: &dyn Fn(&str) -> bool) -> bool {
+        match self {
+            Self::Role { msp_id, .. } | Self::OrganizationalUnit { msp_id, .. } => is_among(msp_id),
+            Self::Identity(key) => is_among(key.msp_id()),
+            Self::All(parts) => parts.iter().all(|part| part.admits_msp(is_among)),
+            Self::Nominal | Self::Never => true,
+        }
+    }
+
     /// True if the identity satisfies this principal.
     #[must_use]
     pub fn is_satisfied_by(&self, identity: &Identity) -> bool {

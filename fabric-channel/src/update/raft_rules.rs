@@ -12,6 +12,7 @@ use fabric_proto::etcdraft::{ConfigMetadata, Consenter, Options};
 use fabric_proto::go;
 use thiserror::Error;
 
+use crate::config::channel_config::{ChannelConfig, ConsensusType};
 use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
 use crate::msp::chain::{CaTree, ChainError};
@@ -130,18 +131,35 @@ pub(crate) fn check(
     }
     let old = decode_present(&current.consensus_type.metadata)?;
     let new = go::decode::<ConfigMetadata>(metadata.clone()).map_err(|_| RaftMetadataError::Malformed)?;
-    check_options(new.options.as_ref())?;
-    if new.consenters.is_empty() {
-        return Err(RaftMetadataError::NoConsenters);
-    }
     let authorities = tls_authorities(next, msps);
-    new.consenters.iter().try_for_each(|consenter| check_certificates(consenter, &authorities, None))?;
-    check_duplicates(&new.consenters)?;
+    check_metadata(&new, &authorities)?;
     let added = changes(&old.consenters, &new.consenters)?;
     match (expiry, added) {
         (ExpiryCheck::At { now_unix_s }, Some(added)) => check_certificates(added, &authorities, Some(now_unix_s)),
         _ => Ok(()),
     }
+}
+
+/// Applies the rules that need no predecessor to a configuration that no update has led to. Type BFT passes.
+///
+/// # Errors
+/// [`RaftMetadataError`]; every update that leaves the flaw in place gets the same.
+pub fn check_raft_metadata(config: &ChannelConfig) -> Result<(), RaftMetadataError> {
+    match (config.consensus(), config.bundle().orderer()) {
+        (ConsensusType::EtcdRaft { metadata }, Some(orderer)) => {
+            check_metadata(metadata, &tls_authorities(orderer, config.msps()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_metadata(metadata: &ConfigMetadata, authorities: &CaTree) -> Result<(), RaftMetadataError> {
+    check_options(metadata.options.as_ref())?;
+    if metadata.consenters.is_empty() {
+        return Err(RaftMetadataError::NoConsenters);
+    }
+    metadata.consenters.iter().try_for_each(|consenter| check_certificates(consenter, authorities, None))?;
+    check_duplicates(&metadata.consenters)
 }
 
 fn check_endpoints(next: &OrdererGroup) -> Result<(), RaftMetadataError> {

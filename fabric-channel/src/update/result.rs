@@ -49,7 +49,9 @@ impl ProposedConfig {
     }
 
     /// The serialised identities of the signers.
-    pub(crate) fn signers(&self) -> Vec<Vec<u8>> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signers(&self) -> Vec<Vec<u8>> {
         let update = canonical::encode(&self.last_update.payload, &self.last_update.signature);
         let update = Envelope::decode(update).ok().and_then(|envelope| Update::read(&envelope).ok());
         let Some(Ok(signatures)) = update.as_ref().map(Update::signatures) else { return Vec::new() };

@@ -1,0 +1,119 @@
+//! The guard: whether a channel can go on under a configuration (docs/channels.md#what-is-refused).
+//!
+//! It judges by effect. Peers verify each block under the preceding configuration, so nothing can follow one under which
+//! no block is valid or no update passes.
+//!
+//! ```text
+//! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
+//! changing     a consenter may sign CONFIG envelopes, they fit the batch size, administrators can exist
+//! ```
+//!
+//! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is the
+//! part that follows from the configurations alone. It is a rule of execution from level 5 on, so any change of its
+//! verdicts needs a new level.
+
+mod advice;
+mod certifying;
+mod changing;
+mod roll;
+mod warnings;
+
+use fabric_channel::{ChannelConfig, Consenter, check_raft_metadata};
+use mod_smart::settings::GroupSettings;
+use thiserror::Error;
+
+pub use self::advice::{WeakPolicy, weak_policy};
+use self::roll::Roll;
+pub use self::warnings::{Authors, of_authors};
+use crate::Signers;
+
+/// What is known of a channel beside its configuration.
+#[derive(Clone, Copy, Debug)]
+pub struct Known<'a> {
+    /// Who signs as whom.
+    pub signers: &'a Signers,
+    /// The shared settings that apply unless the configuration names some.
+    pub settings: &'a GroupSettings,
+}
+
+/// Why a configuration is not taken. The text names the cause and the way out.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    /// The channel would stop.
+    #[error("{0}")]
+    Stops(String),
+    /// That depends on signers who are not known yet. The same request may pass later.
+    #[error("{0}")]
+    Undecided(String),
+}
+
+/// Checks an update by the two configurations alone: the verdict is the same everywhere and at any time.
+///
+/// # Errors
+/// [`Refusal::Stops`].
+pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let nobody = Signers::default();
+    let (now, then) = (Roll::plain(current, &nobody), Roll::plain(next, &nobody));
+    certifying::check_update(&now, &then)?;
+    changing::check_writers(&now, &then)?;
+    changing::check_update(current, next)
+}
+
+/// Checks an update before it is ordered, and returns what its administrators should know. It includes [`check_rule`].
+///
+/// # Errors
+/// [`Refusal`].
+pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
+    check_rule(current, next)?;
+    let (now, then) = (Roll::call(current, known), Roll::call(next, known));
+    certifying::check_update(&now, &then)?;
+    certifying::check_migration(&now, &then)?;
+    changing::check_writers(&now, &then)?;
+    if known.signers.is_listening() {
+        certifying::check_known(&now, &then)?;
+        changing::check_known(&now, &then)?;
+    }
+    Ok(warnings::of_update(&now, &then))
+}
+
+/// Why no channel should begin with this configuration. A chain that exists is taken with them, as warnings: it may
+/// work, and may have been repaired by a later block.
+#[must_use]
+pub fn flaws(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
+    let metadata = check_raft_metadata(config).err().map(|why| {
+        format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
+    });
+    let certifying = certifying::flaw(&Roll::call(config, known)).map(|why| format!("no block can be valid: {why}"));
+    metadata.into_iter().chain(certifying).chain(changing::flaws(config)).collect()
+}
+
+/// What costs a channel fault tolerance: each consenter whose signature does not count, and what follows from that.
+#[must_use]
+pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
+    warnings::of_signers(&Roll::call(config, known))
+}
+
+/// Checks that these consenters are a quorum that can certify blocks. Unknown signers get the benefit of the doubt.
+///
+/// # Errors
+/// The cause and the way out.
+pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[u32]) -> Result<(), String> {
+    let roll = Roll::call(config, known).only(|consenter| consenter_ids.contains(&consenter.id));
+    certifying::flaw(&roll).map_or(Ok(()), Err)
+}
+
+/// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. One whose signer is
+/// unknown gets the benefit of the doubt.
+#[must_use]
+pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u32]) -> bool {
+    let roll = Roll::plain(config, signers);
+    roll.only(|consenter| consenter_ids.contains(&consenter.id)).signers_lacking() == Some(0)
+}
+
+/// Checks that the block signatures of a consenter are valid under the configuration. An unknown signer passes.
+///
+/// # Errors
+/// Why they are not.
+pub fn signature_counts(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) -> Result<(), String> {
+    roll::signer(config, signers, consenter).transpose().map(drop)
+}

@@ -1,0 +1,139 @@
+//! Whether the consenters can certify the blocks under a configuration.
+
+use fabric_channel::{Certificate, ChannelConfig, Consenter, Msp, Policy, name_consenters};
+use fabric_proto::msp::SerializedIdentity;
+use prost::Message as _;
+
+use super::Refusal;
+use super::roll::{Roll, Seat, name};
+
+/// Refuses an update after which they certainly cannot, unless they are no further from it than before.
+pub(super) fn check_update(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let lacking = |roll: &Roll<'_>| roll.signers_lacking().unwrap_or(usize::MAX);
+    let loses_quorum = !then.has_quorum() && (now.has_quorum() || then.invalid().count() > now.invalid().count());
+    match flaw(then).filter(|_| loses_quorum || lacking(then) > lacking(now)) {
+        Some(why) => Err(Refusal::Stops(format!("no block would be valid after it: {why}"))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses for now an update that concerns the signers, if it takes one that is unknown to certify afterwards. A new
+/// consenter has no way to tell its identity. It is checked when that node joins.
+pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let awaited: Vec<u32> = then.unknown().filter(|consenter| now.has(consenter)).map(|it| it.id).collect();
+    // What cannot certify with them either has been judged already.
+    if is_alike(now, then) || !then.can_certify() || then.only(|it| !awaited.contains(&it.id)).can_certify() {
+        return Ok(());
+    }
+    Err(undecided("blocks would be valid", &awaited))
+}
+
+pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
+    Refusal::Undecided(format!(
+        "whether {question} after it depends on the identity of {}, which this orderer has not learnt yet: \
+         see that those nodes run, and send the update again; a node of an earlier release shows its identity only \
+         when it signs a block",
+        name_consenters(awaited)
+    ))
+}
+
+/// Refuses a change to type BFT whose mapping names other keys than the nodes have. Those would be no members.
+pub(super) fn check_migration(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let (false, true, Some(view)) = (now.is_bft(), then.is_bft(), &then.view) else { return Ok(()) };
+    let has_other_key = |seat: &&Seat<'_>| {
+        let is_node = |old: &&Consenter| old.pinned_key() == seat.consenter.server_tls_cert.spki_der();
+        let shown = now.config.consenters().iter().find(is_node).and_then(|old| now.signers.learnt(old));
+        let shown =
+            shown.and_then(|shown| Certificate::from_pem(&SerializedIdentity::decode(&shown[..]).ok()?.id_bytes).ok());
+        shown.is_some_and(|shown| shown.spki_der() != seat.consenter.pinned_key())
+    };
+    let (others, members): (Vec<_>, Vec<_>) = then.seats.iter().partition(has_other_key);
+    let others: Vec<u32> = others.iter().map(|seat| seat.consenter.id).collect();
+    let can_begin = view.is_founding_quorum(members.iter().map(|seat| seat.replica).collect());
+    if others.is_empty() || can_begin && then.only(|it| !others.contains(&it.id)).can_certify() {
+        return Ok(());
+    }
+    Err(Refusal::Stops(format!(
+        "the new group could not begin: the mapping gives {} another key than the node with that TLS certificate signs \
+         with: name the certificate in each node's local MSP",
+        name_consenters(&others)
+    )))
+}
+
+/// Why they certainly cannot certify, and the way out.
+pub(super) fn flaw(roll: &Roll<'_>) -> Option<String> {
+    if roll.can_certify() {
+        return None;
+    }
+    let policy = roll.config.block_policy().policy();
+    let (count, counting) = (roll.config.consenters().len(), roll.seats.len() - roll.invalid().count());
+    let mut parts = vec![match roll.signers_lacking() {
+        Some(0) => format!("the signatures of {counting} of {count} consenters count, which are no quorum"),
+        _ => format!("the consenters do not satisfy the policy /Channel/Orderer/BlockValidation, {}", describe(policy)),
+    }];
+    parts.extend(roll.invalid().take(SHOWN_MAX).map(|(consenter, why)| format!("{}: {why}", name(consenter))));
+    let useless = roll.seats.iter().filter_map(|seat| Some((seat.consenter, seat.identity()?)));
+    let useless = useless.filter(|(_, identity)| !policy.has_use_for(identity)).take(SHOWN_MAX);
+    parts.extend(
+        useless.map(|(it, identity)| format!("{} signs as {identity}, for whom the policy has no use", name(it))),
+    );
+    let twins = roll.twins().take(SHOWN_MAX);
+    parts.extend(
+        twins.map(|(first, second)| format!("consenters {first} and {second} share an identity, which counts once")),
+    );
+    parts.push(way_out(roll).to_owned());
+    Some(parts.join("; "))
+}
+
+fn way_out(roll: &Roll<'_>) -> &'static str {
+    match (roll.invalid().next().is_some(), roll.is_bft()) {
+        (true, true) => {
+            "first name valid certificates of these consenters in the configuration (`channel update consenter replace \
+             --identity`)"
+        }
+        (true, false) => "first restart these nodes with certificates that are valid under this configuration",
+        (false, _) if roll.seats.len() < roll.config.consenters().len() => "more consenters have to take part",
+        (false, _) => {
+            "write a policy that names the MSPs and roles by which the consenters sign, with `.member` where an MSP has \
+             no node OUs, or first give the nodes such identities, each its own"
+        }
+    }
+}
+
+/// Whether the same signers certify under both, whoever they are.
+fn is_alike(now: &Roll<'_>, then: &Roll<'_>) -> bool {
+    let keys = |roll: &Roll<'_>| -> Vec<_> { roll.seats.iter().map(|it| it.consenter.pinned_key().clone()).collect() };
+    let weights = |roll: &Roll<'_>| {
+        let view = roll.view.as_ref()?;
+        Some((view.quorum_weight(), view.replicas().map(|replica| view.weight(replica)).collect::<Vec<_>>()))
+    };
+    let version = |roll: &Roll<'_>| roll.config.msps().iter().next().map(Msp::version);
+    keys(now) == keys(then)
+        && weights(now) == weights(then)
+        && version(now) == version(then)
+        && definitions(now.config) == definitions(then.config)
+        && now.config.block_policy().policy() == then.config.block_policy().policy()
+}
+
+/// The MSPs of the orderer organisations, as written.
+fn definitions(config: &ChannelConfig) -> Vec<&[u8]> {
+    let organizations = config.bundle().tree().group("Orderer").into_iter().flat_map(|it| it.groups.values());
+    organizations.filter_map(|it| it.values.get("MSP")).map(|msp| &msp.value[..]).collect()
+}
+
+/// A policy in words, of bounded length.
+pub(super) fn describe(policy: &Policy) -> String {
+    match policy {
+        Policy::Signature(policy) => format!("which asks for {:.400}", policy.to_string()),
+        Policy::ImplicitMeta(policy) => {
+            format!(
+                "which asks for the policy {:?} of {} of the groups below it",
+                policy.sub_policy(),
+                policy.threshold()
+            )
+        }
+    }
+}
+
+/// Consenters that a text names for one cause.
+const SHOWN_MAX: usize = 8;

@@ -1,0 +1,188 @@
+//! Whether a configuration can be read and changed again.
+
+use std::collections::BTreeMap;
+
+use fabric_channel::config_tree::Group;
+use fabric_channel::{ChannelConfig, ConfigContent, Policy, PolicyTree, filters};
+
+use super::Refusal;
+use super::certifying::{describe, undecided};
+use super::roll::{Roll, Seat, validate};
+
+/// An element that no update can change.
+pub(super) struct Frozen {
+    /// With the cause.
+    pub(super) text: String,
+    /// False inside an organisation, which can be removed and added again.
+    pub(super) is_for_good: bool,
+}
+
+/// Refuses what newly locks everybody out.
+pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let stops = |why: String| Err(Refusal::Stops(format!("the channel could not be changed again after it: {why}")));
+    let before = frozen(current);
+    if let Some((_, new)) = frozen(next).into_iter().find(|(key, it)| it.is_for_good && !before.contains_key(key)) {
+        return stops(new.text);
+    }
+    for name in [WRITERS, READERS] {
+        if let (None, Some(why)) = (closed(current, name), closed(next, name)) {
+            return stops(why);
+        }
+    }
+    let is_lowered = next.batch_size().absolute_max_bytes < current.batch_size().absolute_max_bytes;
+    cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
+}
+
+/// Refuses an update after which no consenter may sign the CONFIG envelope of the next one.
+pub(super) fn check_writers(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    if satisfies(then, WRITERS) || !satisfies(now, WRITERS) {
+        return Ok(());
+    }
+    let (path, policy) = access(then.config, WRITERS);
+    Err(Refusal::Stops(format!(
+        "the channel could not be changed again after it: an orderer signs the result of each update, and no consenter \
+         would have a valid identity that satisfies the policy {path}, {}: keep the orderers in that policy, or first \
+         give them such identities",
+        policy.map_or_else(|| "which is missing".to_owned(), describe)
+    )))
+}
+
+/// Refuses for now an update that concerns the writers, if only a consenter whose identity is unknown may be one.
+pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let is_shown = |roll: &Roll<'_>| satisfies(&roll.only(|it| roll.signers.of(it).is_some()), WRITERS);
+    let (path, policy) = access(then.config, WRITERS);
+    if is_shown(then) || !satisfies(then, WRITERS) || !is_shown(now) && access(now.config, WRITERS).1 == policy {
+        return Ok(());
+    }
+    let awaited: Vec<u32> = then.unknown().map(|consenter| consenter.id).collect();
+    Err(undecided(&format!("a consenter would satisfy {path}"), &awaited))
+}
+
+/// Why it can never be changed.
+pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
+    let frozen = frozen(config).into_values().find(|it| it.is_for_good).map(|it| it.text);
+    let all = [frozen, closed(config, WRITERS), closed(config, READERS), cramped(config)];
+    all.into_iter().flatten().map(|why| format!("the channel cannot be changed: {why}"))
+}
+
+/// Whether some consenter satisfies Readers or Writers alone, or may. What counts is the identity that its node has.
+pub(super) fn satisfies(roll: &Roll<'_>, name: &str) -> bool {
+    let (_, Some(policy)) = access(roll.config, name) else { return false };
+    let mut orderers = roll.config.orderer_organizations().values();
+    let is_open = orderers.any(|organization| is_open_to(policy, &organization.msp_id));
+    let satisfies = |seat: &Seat<'_>| {
+        let shown = roll.signers.learnt(seat.consenter).cloned().or_else(|| roll.signers.of(seat.consenter));
+        shown.map_or(is_open, |shown| validate(roll.config, &shown).is_ok_and(|it| policy.is_satisfied_by(&[it])))
+    };
+    roll.seats.iter().any(satisfies)
+}
+
+/// The path of Readers or Writers as they apply in the channel's state, and the policy there.
+pub(super) fn access<'a>(config: &'a ChannelConfig, name: &str) -> (String, Option<&'a Policy>) {
+    let group = if filters::is_in_maintenance(config) { "/Channel/Orderer" } else { "/Channel" };
+    let path = format!("{group}/{name}");
+    let policy = config.bundle().policies().policy(&path).map(|policy| &**policy);
+    (path, policy)
+}
+
+/// Why nobody can satisfy Readers or Writers. A request has one signature.
+fn closed(config: &ChannelConfig, name: &str) -> Option<String> {
+    match access(config, name) {
+        (path, None) => Some(format!("the policy {path} is missing: add it")),
+        (_, Some(policy)) if config.msps().iter().any(|msp| is_open_to(policy, msp.id())) => None,
+        (path, Some(policy)) => {
+            Some(format!("no single signer can satisfy the policy {path}, {}: {NAME_WHAT_EXISTS}", describe(policy)))
+        }
+    }
+}
+
+fn is_open_to(policy: &Policy, msp_id: &str) -> bool {
+    policy.signers_lacking(&[], &|other| other == msp_id).is_some_and(|lacking| lacking <= 1)
+}
+
+/// Why the update that raises the batch size would not fit it. A CONFIG envelope holds the whole configuration, the
+/// update with the signatures of its administrators and its sender, and the signature of an orderer.
+fn cramped(config: &ChannelConfig) -> Option<String> {
+    let (tree, policies) = (config.bundle().tree(), config.bundle().policies());
+    let mod_policy = &tree.group("Orderer")?.values.get("BatchSize")?.mod_policy;
+    let administrators = governing(policies, "/Channel/Orderer", mod_policy).and_then(Policy::fewest_signers);
+    let bytes = ConfigContent { config: Some(tree.clone()), last_update: None }.encode().len();
+    let needed = bytes.saturating_add(administrators.unwrap_or(1).saturating_add(2).saturating_mul(SIGNATURE_BYTES));
+    let limit = config.batch_size().absolute_max_bytes;
+    (needed as u64 > u64::from(limit)).then(|| {
+        format!(
+            "an update becomes an envelope with the whole configuration, and that does not fit the {limit} bytes of \
+             /Channel/Orderer/BatchSize: set absolute_max_bytes to {needed} or more"
+        )
+    })
+}
+
+/// The elements whose `mod_policy` nobody can satisfy, by kind and path.
+pub(super) fn frozen(config: &ChannelConfig) -> BTreeMap<String, Frozen> {
+    let (mut frozen, mut verdicts) = (BTreeMap::new(), BTreeMap::new());
+    for_each_element(config, &mut |element| {
+        let Element { key, mod_policy, policy, is_of_organization } = element;
+        let why = match policy {
+            None => "names no policy: correct it".to_owned(),
+            // One policy governs many elements.
+            Some(policy) => {
+                let is_possible = || policy.signers_lacking(&[], &|_| true).is_some();
+                if *verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(is_possible) {
+                    return;
+                }
+                format!("is a policy that nobody can satisfy: {NAME_WHAT_EXISTS}")
+            }
+        };
+        let text = format!("the mod_policy \"{mod_policy:.64}\" of {key} {why}");
+        frozen.insert(key, Frozen { text, is_for_good: !is_of_organization });
+    });
+    frozen
+}
+
+/// A group, value or policy of a configuration.
+pub(super) struct Element<'a> {
+    /// As [`fabric_channel::update::ElementKey`] prints it.
+    pub(super) key: String,
+    mod_policy: &'a str,
+    /// What `mod_policy` names.
+    pub(super) policy: Option<&'a Policy>,
+    is_of_organization: bool,
+}
+
+pub(super) fn for_each_element<'a>(config: &'a ChannelConfig, visit: &mut dyn FnMut(Element<'a>)) {
+    if let Some(root) = &config.bundle().tree().root {
+        walk(config.bundle().policies(), ("/Channel", root), 0, visit);
+    }
+}
+
+fn walk<'a>(
+    policies: &'a PolicyTree,
+    (path, group): (&str, &'a Group),
+    depth: usize,
+    visit: &mut dyn FnMut(Element<'a>),
+) {
+    let values = group.values.iter().map(|(name, it)| (format!("value {path}/{name}"), &it.mod_policy));
+    let own = group.policies.iter().map(|(name, it)| (format!("policy {path}/{name}"), &it.mod_policy));
+    for (key, mod_policy) in [(format!("group {path}"), &group.mod_policy)].into_iter().chain(values).chain(own) {
+        let policy = governing(policies, path, mod_policy);
+        visit(Element { key, mod_policy, policy, is_of_organization: depth > 1 });
+    }
+    for (name, child) in &group.groups {
+        walk(policies, (&format!("{path}/{name}"), child), depth + 1, visit);
+    }
+}
+
+/// An absolute path is looked up from the root, a relative one from the element's group.
+fn governing<'a>(policies: &'a PolicyTree, group: &str, mod_policy: &str) -> Option<&'a Policy> {
+    let from = if mod_policy.starts_with('/') { policies } else { policies.group(group)? };
+    from.policy(mod_policy).map(|policy| &**policy)
+}
+
+pub(super) const READERS: &str = "Readers";
+pub(super) const WRITERS: &str = "Writers";
+
+const NAME_WHAT_EXISTS: &str =
+    "name only MSPs of the channel, valid identities, and roles for which the MSP has node OUs";
+
+/// A signature with its certificate and its share of the headers. Those of `cryptogen` take half of it.
+const SIGNATURE_BYTES: usize = 2048;

@@ -1,0 +1,140 @@
+//! What does not stop a channel, but leaves it less margin. None of it is refused: a stolen key must stay revocable.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fabric_channel::update::ElementKey;
+use fabric_channel::{ChannelConfig, Consenter, Identity, name_consenters};
+
+use super::changing::{self, READERS, WRITERS};
+use super::roll::{Roll, name, validate};
+
+/// Who has made an update, and when.
+#[derive(Clone, Copy, Debug)]
+pub struct Authors<'a> {
+    /// The serialized identities that have signed it; none for a draft.
+    pub signers: &'a [Vec<u8>],
+    /// The elements that it writes.
+    pub changed: &'a [ElementKey],
+    /// The serialized identity of the orderer that takes it.
+    pub orderer: Option<&'a [u8]>,
+    /// Seconds since 1970.
+    pub now_unix_s: i64,
+}
+
+/// What an update takes from those who make it. The keys of other administrators are invisible, and an expired
+/// certificate can be renewed, so none of this is certain to do harm.
+#[must_use]
+pub fn of_authors(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<'_>) -> Vec<String> {
+    let mut warnings = Vec::from_iter(irreversible(next, authors));
+    let (path, writers) = changing::access(next, WRITERS);
+    let writes =
+        |orderer| validate(next, orderer).is_ok_and(|it| writers.is_some_and(|all| all.is_satisfied_by(&[it])));
+    if authors.orderer.is_some_and(|orderer| !writes(orderer)) {
+        warnings.push(format!("this orderer will take no further update: its identity will not satisfy {path}"));
+    }
+    for consenter in next.consenters() {
+        let is_new = current.consenters().iter().all(|old| old.identity != consenter.identity);
+        let named = consenter.identity.as_ref().filter(|_| is_new);
+        if named.is_some_and(|named| named.certificate.not_after_unix_s() <= authors.now_unix_s) {
+            let node = name(consenter);
+            warnings
+                .push(format!("the certificate of {node} has expired: a node with it takes no updates, so renew it"));
+        }
+    }
+    warnings
+}
+
+fn irreversible(next: &ChannelConfig, authors: Authors<'_>) -> Option<String> {
+    authors.signers.first()?;
+    let read = authors.signers.iter().filter_map(|signer| next.msps().deserialise(signer).ok());
+    let mut seen = BTreeSet::new();
+    let signers: Vec<Identity> = read.filter(|signer| seen.insert(signer.key().clone())).collect();
+    let changed: BTreeSet<String> = authors.changed.iter().map(ToString::to_string).collect();
+    let (mut found, mut verdicts) = (None, BTreeMap::new());
+    changing::for_each_element(next, &mut |element| {
+        let Some(policy) = element.policy.filter(|_| found.is_none() && changed.contains(&element.key)) else { return };
+        // The members of a new group have needed no signature of their own.
+        let was_theirs = !groups_above(&element.key).any(|group| changed.contains(&group));
+        if was_theirs
+            && !*verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.is_satisfied_by(&signers))
+        {
+            found = Some(element.key);
+        }
+    });
+    found.map(|key| {
+        format!(
+            "those who have signed this update will not be able to change {key} again: make sure that other \
+             administrators have the keys for it"
+        )
+    })
+}
+
+/// The keys of the groups that an element lies in.
+fn groups_above(key: &str) -> impl Iterator<Item = String> {
+    let path = key.split_once(' ').map_or(key, |(_, path)| path);
+    path.rmatch_indices('/').map(|(at, _)| format!("group {}", &path[..at]))
+}
+
+/// What is new after an update.
+pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
+    let before = of_signers(now);
+    let mut warnings = of_signers(then);
+    warnings.retain(|warning| !before.contains(warning));
+    let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
+    if now.is_bft() == then.is_bft() && then.can_certify() && !then.only(|it| now.has(it)).can_certify() {
+        warnings.push(format!(
+            "no block is valid without the new {}: make sure that the node has the key and a valid certificate",
+            name_consenters(&newcomers)
+        ));
+    }
+    if changing::satisfies(now, READERS) && !changing::satisfies(then, READERS) {
+        let (path, _) = changing::access(then.config, READERS);
+        warnings
+            .push(format!("no consenter satisfies {path}, so no node with such an identity can follow the channel"));
+    }
+    let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
+    let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
+    warnings.extend(strangers.map(|consenter| {
+        let node = name(consenter);
+        format!("no orderer organisation has the TLS authority of {node}, so peers refuse that certificate: add it")
+    }));
+    let frozen = changing::frozen(now.config);
+    let new = changing::frozen(then.config).into_iter().find(|(key, _)| !frozen.contains_key(key));
+    warnings.extend(new.map(|(_, it)| format!("{}; else it changes only if its organisation is removed", it.text)));
+    warnings
+}
+
+fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
+    let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
+    msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))
+}
+
+pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
+    let remedy = match roll.is_bft() {
+        true => "name a valid one with `channel update consenter replace --identity`",
+        false => "restart that node with a valid one",
+    };
+    let invalid = |(consenter, why)| format!("the signatures of {} do not count: {why}: {remedy}", name(consenter));
+    let mut warnings: Vec<String> = roll.invalid().map(invalid).collect();
+    warnings.extend(roll.twins().map(|(first, second)| {
+        format!("consenters {first} and {second} sign with one identity, which counts once: give each node its own")
+    }));
+    warnings.extend(margin(roll));
+    warnings
+}
+
+/// Says how few nodes may fail, if the group tolerates more.
+fn margin(roll: &Roll<'_>) -> Option<String> {
+    let tolerated = roll.view.as_ref().map(mod_smart::View::f).filter(|f| *f > 0 && roll.can_certify())?;
+    let ids = || roll.seats.iter().map(|seat| seat.consenter.id);
+    let needed: Vec<u32> = ids().filter(|id| !roll.only(|it| it.id != *id).can_certify()).collect();
+    if !needed.is_empty() {
+        let needed = name_consenters(&needed);
+        return Some(format!(
+            "every block needs the signature of {needed}: the channel stops while such a node is down"
+        ));
+    }
+    let invalid = roll.invalid().count();
+    (invalid > 0)
+        .then(|| format!("of the {tolerated} faults that its group tolerates, invalid identities take {invalid}"))
+}

@@ -1,0 +1,74 @@
+//! Whether signers who are not at hand could satisfy a policy.
+//!
+//! The answers err towards yes, so a no is certain. From level 5 on they decide whether an update is executed, and all
+//! members must agree on that. So any change of them needs a new level.
+
+use crate::msp::identity::Identity;
+use crate::policy::evaluation::{Policy, Rule, SignaturePolicy, sum_of_smallest};
+
+impl Policy {
+    /// A lower bound on how many signers must join these distinct ones to satisfy the policy, if they may be any
+    /// identities of the MSPs for which `is_among` holds. Zero exactly if it is satisfied, and none if no signers help.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signers_lacking(&self, signers: &[Identity], is_among: &dyn Fn(&str) -> bool) -> Option<usize> {
+        if self.is_satisfied_by(signers) {
+            return Some(0);
+        }
+        let lacking = match self {
+            Self::Signature(policy) => {
+                lacking(policy, policy.rule(), signers, &mut vec![false; signers.len()], is_among)
+            }
+            Self::ImplicitMeta(policy) => {
+                let children = policy.children().iter().filter_map(|(_, child)| child.as_ref());
+                let mut lacking: Vec<_> = children.filter_map(|it| it.signers_lacking(signers, is_among)).collect();
+                lacking.sort_unstable();
+                // One signer may serve every child.
+                lacking.get(policy.threshold().checked_sub(1)?).copied()
+            }
+        };
+        lacking.map(|lacking| lacking.max(1))
+    }
+
+    /// Whether this identity satisfies any principal of the policy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_use_for(&self, signer: &Identity) -> bool {
+        match self {
+            Self::Signature(policy) => policy.principals().iter().any(|principal| principal.is_satisfied_by(signer)),
+            Self::ImplicitMeta(policy) => {
+                policy.children().iter().filter_map(|(_, child)| child.as_ref()).any(|it| it.has_use_for(signer))
+            }
+        }
+    }
+}
+
+fn lacking(
+    policy: &SignaturePolicy,
+    rule: &Rule,
+    signers: &[Identity],
+    used: &mut [bool],
+    is_among: &dyn Fn(&str) -> bool,
+) -> Option<usize> {
+    match rule {
+        Rule::SignedBy(index) => {
+            let principal = &policy.principals()[*index];
+            let fits = |(signer, is_used): &(&Identity, &mut bool)| !**is_used && principal.is_satisfied_by(signer);
+            let Some((_, is_used)) = signers.iter().zip(used).find(fits) else {
+                return (policy.is_possible(*index) && principal.admits_msp(is_among)).then_some(1);
+            };
+            *is_used = true;
+            Some(0)
+        }
+        Rule::NOutOf { n, rules } => {
+            let before = used.to_vec();
+            let parts = rules.iter().filter_map(|rule| lacking(policy, rule, signers, used, is_among));
+            let sum = sum_of_smallest(usize::try_from(*n).unwrap_or(0), parts);
+            // Its signers may be of more use to another rule.
+            if sum != Some(0) {
+                used.copy_from_slice(&before);
+            }
+            sum
+        }
+    }
+}
