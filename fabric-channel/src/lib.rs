@@ -92,7 +92,11 @@ pub use genesis::organization::{ApplicationOrganizationProfile, MspMaterial, Ord
 pub use genesis::profile::{ConsenterProfile, GenesisCapabilities, GenesisProfile};
 pub use keys::algorithm::{KeyAlgorithm, KeyError};
 pub use keys::cross_check::table_disagreements;
+#[doc(hidden)]
+pub use keys::hashed::hashed_bytes;
 pub use keys::public_key::{PublicKey, SignatureError};
+#[doc(hidden)]
+pub use keys::table_cache::Arithmetic;
 pub use msp::chain::{ChainError, SanitiseError};
 pub use msp::identity::{Identity, IdentityKey, serialise};
 pub use msp::identity_error::{IdentityError, InvalidIdentity};

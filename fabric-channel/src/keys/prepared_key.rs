@@ -58,9 +58,18 @@ impl PreparedKey {
         Self::portable(octets)
     }
 
-    fn portable(octets: &KeyOctets) -> Self {
+    /// As [`Self::new`] on a processor without vector instructions.
+    pub(crate) fn portable(octets: &KeyOctets) -> Self {
         Self(Table::Portable(KeyMultiples::new(point_of(octets))))
     }
+}
+
+/// True if this processor has the instructions with which [`PreparedKey::new`] differs from [`PreparedKey::portable`].
+pub(crate) fn has_lanes() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return fearless_simd::Level::new().as_avx512().is_some();
+    #[cfg(not(target_arch = "x86_64"))]
+    false
 }
 
 fn point_of(octets: &KeyOctets) -> Point {

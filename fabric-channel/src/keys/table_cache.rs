@@ -4,13 +4,13 @@
 //! of tables is bounded whatever the number of channels. The cache evicts new entries first (S3-FIFO), so frequent
 //! signers stay. A table affects only speed, never a verdict.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use quick_cache::sync::Cache;
 
 use crate::keys::cross_check::TABLES;
-use crate::keys::prepared_key::{KeyOctets, PreparedKey};
+use crate::keys::prepared_key::{KeyOctets, PreparedKey, has_lanes};
 use crate::limits::PREPARED_KEYS_MAX;
 
 /// A P-256 key that gets a table once it is used often.
@@ -40,11 +40,34 @@ impl FrequentKey {
         if !count.is_multiple_of(SIGNATURES_BEFORE_TABLE) {
             return None;
         }
-        let prepared = Arc::new(PreparedKey::new(&self.octets));
+        let prepare = if IS_PORTABLE.load(Ordering::Relaxed) { PreparedKey::portable } else { PreparedKey::new };
+        let prepared = Arc::new(prepare(&self.octets));
         PREPARED.insert(self.octets, prepared.clone());
         Some(prepared)
     }
 }
+
+/// How the entries of P-256 tables are added. The verdicts are the same; time and memory are not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arithmetic {
+    /// On every processor.
+    Portable,
+    /// With AVX-512 IFMA. A process uses it wherever it can.
+    Lanes,
+}
+
+impl Arithmetic {
+    /// Drops all tables of the process and makes later ones for this arithmetic, so that a test can run each. False if
+    /// the processor lacks it.
+    #[must_use]
+    pub fn select(self) -> bool {
+        IS_PORTABLE.store(self == Self::Portable, Ordering::Relaxed);
+        PREPARED.clear();
+        self == Self::Portable || has_lanes()
+    }
+}
+
+static IS_PORTABLE: AtomicBool = AtomicBool::new(false);
 
 static PREPARED: LazyLock<Cache<KeyOctets, Arc<PreparedKey>>> = LazyLock::new(|| Cache::new(PREPARED_KEYS_MAX));
 

@@ -13,6 +13,7 @@ use aws_lc_rs::digest::{self, Digest};
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::keys::hashed;
 use crate::limits::{CHAIN_SIGNATURE_CHECKS_MAX, CLIENT_INTERMEDIATE_CHECKS_MAX};
 use crate::x509::certificate::Certificate;
 use crate::x509::error::CertificateError;
@@ -157,6 +158,7 @@ pub enum SanitiseError {
 pub(crate) fn certifiers_identifier(authorities: &[Certificate], algorithm: &'static digest::Algorithm) -> Digest {
     let mut context = digest::Context::new(algorithm);
     for authority in authorities {
+        hashed::count(authority.der());
         context.update(authority.der());
     }
     context.finish()

@@ -13,6 +13,7 @@ use aws_lc_rs::digest;
 use bytes::Bytes;
 
 use crate::keys::algorithm::KeyAlgorithm;
+use crate::keys::hashed;
 use crate::keys::public_key::SigningHash;
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
 use crate::msp::first_release;
@@ -105,6 +106,7 @@ impl Msp {
     pub fn deserialise(&self, id_bytes: &[u8]) -> Result<Identity, IdentityError> {
         let certificate = Certificate::from_pem(id_bytes)?;
         let certificate = self.authorities.sanitise(&certificate)?;
+        hashed::count(certificate.der());
         let identifier = digest::digest(self.identifier_hash, certificate.der());
         let chain = self.identity_chain(&certificate);
         let units = self.units_under(&certificate, chain.as_deref().unwrap_or_default());

@@ -8,14 +8,17 @@ use std::sync::LazyLock;
 use aws_lc_rs::digest::{Context, SHA256};
 use quick_cache::sync::Cache;
 
+use crate::keys::hashed;
 use crate::limits::KNOWN_SIGNATURES_MAX;
 
 /// The verdict on a key and a certificate; calls `verify` on a cache miss. `verify` must depend on these bytes alone.
 pub(crate) fn verdict([key, certificate]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());
-    context.update(key);
-    context.update(certificate);
+    for part in [key, certificate] {
+        hashed::count(part);
+        context.update(part);
+    }
     let mut digest = [0; 32];
     digest.copy_from_slice(context.finish().as_ref());
     KNOWN.get(&digest).unwrap_or_else(|| {

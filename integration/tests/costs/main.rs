@@ -11,6 +11,7 @@ mod rows;
 mod table;
 
 use allocation_counter::AllocationInfo;
+use fabric_channel::Arithmetic;
 
 use table::{Figures, Row, TABLE};
 
@@ -32,10 +33,24 @@ fn no_path_of_an_envelope_allocates_much_more_than_it_did() {
 }
 
 /// Not in the table, because new signatures and the spot checks among them make the figures vary by a few.
+///
+/// Each arithmetic has its own figures. The portable one lists the 63 summands of each signature, 4 KiB, so that a batch
+/// shares its inversions; the lanes keep them on the stack.
 #[test]
 fn verifying_signatures_allocates_not_much_more_than_it_did() {
-    let row = Row { name: "judged, new signatures", known: Figures { allocations: 469, bytes: 310_262 } };
-    let complaints: Vec<_> = row.complaints(rows::judged_with_new_signatures()).into_iter().collect();
+    let mut complaints = Vec::new();
+    for (arithmetic, name, allocations, bytes) in [
+        (Arithmetic::Portable, "judged, new signatures, portable", 565, 743_504),
+        (Arithmetic::Lanes, "judged, new signatures, in lanes", 469, 310_262),
+    ] {
+        if !arithmetic.select() {
+            println!("skipped: this processor has no AVX-512 IFMA");
+            continue;
+        }
+        let (row, measured) = (Row { name, known: Figures { allocations, bytes } }, rows::judged_with_new_signatures());
+        println!("{}", row.line(measured));
+        complaints.extend(row.complaints(measured));
+    }
     assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
 }
 

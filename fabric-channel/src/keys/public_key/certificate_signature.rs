@@ -9,6 +9,7 @@ use fabric_proto::ecdsa::{Curve, EcdsaSignature};
 
 use super::PublicKey;
 use crate::keys::algorithm::{Hash, KeyAlgorithm, SignatureAlgorithm};
+use crate::keys::hashed;
 use crate::keys::rsa_key::RsaKey;
 
 impl PublicKey {
@@ -26,6 +27,7 @@ impl PublicKey {
 
     /// Verifies the signature over a certificate or a revocation list.
     pub(crate) fn has_signed(&self, algorithm: SignatureAlgorithm, to_be_signed: &[u8], signature: &[u8]) -> bool {
+        hashed::count(to_be_signed);
         if let (Some(key), SignatureAlgorithm::Ecdsa(hash)) = (&self.0.p224, algorithm) {
             let digest = digest::digest(hash.algorithm(), to_be_signed);
             // Unlike in Fabric's own signatures, nothing may follow the two integers.

@@ -13,6 +13,7 @@ use thiserror::Error;
 use super::PublicKey;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::cross_check::TABLES;
+use crate::keys::hashed;
 use crate::keys::prepared_key::{self, PendingSignature};
 use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
 
@@ -125,6 +126,7 @@ impl<'a> Claim<'a> {
                 (Some(parsed), hash.digest(message).ok_or(SignatureError::Unsupported)?)
             }
         };
+        hashed::count(message);
         let fingerprint = Fingerprint::new(&key.0.spki_digest, &digest, signature);
         Ok(Self { key, message, digest, signature, ecdsa, fingerprint })
     }
@@ -133,7 +135,10 @@ impl<'a> Claim<'a> {
     fn verify_by_library(&self) -> bool {
         let is_good = match (&self.ecdsa, &self.key.0.fabric_key) {
             (Some(signature), _) => self.key.has_signed_digest(&self.digest, signature),
-            (None, key) => key.as_ref().is_some_and(|key| key.verify_sig(self.message, self.signature).is_ok()),
+            (None, key) => {
+                hashed::count(self.message);
+                key.as_ref().is_some_and(|key| key.verify_sig(self.message, self.signature).is_ok())
+            }
         };
         if is_good {
             VALID.insert(&self.fingerprint, Witness::Library);

@@ -1,0 +1,21 @@
+//! Counts the bytes that this crate hashes to check signatures and certificates.
+//!
+//! Tests bound the work that an input causes by this count, which needs no clock. No verdict depends on it. Each thread
+//! has its own, so that verifying threads share no cache line.
+
+use std::cell::Cell;
+
+/// The bytes that this thread has hashed so far.
+#[must_use]
+pub fn hashed_bytes() -> u64 {
+    HASHED.get()
+}
+
+/// Notes that these bytes are hashed once.
+pub(crate) fn count(bytes: &[u8]) {
+    HASHED.set(HASHED.get().wrapping_add(bytes.len() as u64));
+}
+
+thread_local! {
+    static HASHED: Cell<u64> = const { Cell::new(0) };
+}
