@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use fabric_proto::block::check_entries;
 use fabric_proto::common::BlockData;
+use fabric_proto::wire;
 use prost::Message as _;
 
 /// Decodes a `common.BlockData`. A correct node sends it only in the form in which it is stored.
@@ -13,6 +14,11 @@ use prost::Message as _;
 /// # Errors
 /// The data does not parse, has an invalid entry, or is not canonical.
 pub fn read_body(body: &Bytes) -> Result<BlockData, String> {
+    // Counted first: an empty entry has two bytes, and takes 32 once it is decoded.
+    let count = wire::fields(body).count();
+    if count > ENTRIES_UNCOUNTED_MAX.max(body.len() / ENTRY_BYTES_MIN) {
+        return Err(format!("{} bytes cannot hold {count} envelopes", body.len()));
+    }
     let data = BlockData::decode(body.clone()).map_err(|e| e.to_string())?;
     check_entries(&data.data).map_err(|e| e.to_string())?;
     if data.encode_to_vec() != *body {
@@ -20,3 +26,8 @@ pub fn read_body(body: &Bytes) -> Result<BlockData, String> {
     }
     Ok(data)
 }
+
+/// An envelope with one byte each of payload and signature, in its field.
+const ENTRY_BYTES_MIN: usize = 8;
+/// So few are decoded in any case, so that the error can name the one at fault.
+const ENTRIES_UNCOUNTED_MAX: usize = 1024;

@@ -6,6 +6,7 @@
 //! against those headers.
 
 use bytes::Bytes;
+use fabric_channel::bounds::{self, Excess};
 use fabric_proto::ChannelId;
 use frontend_client::message::{decode_channel, encode_channel};
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -163,6 +164,9 @@ impl GivenBlock {
 
     fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         let (number, signatures) = (reader.u64()?, small_bytes(reader, SIGNATURES_BYTES_MAX)?);
+        if let Err(Excess::Signatures { count, .. }) = bounds::check_block_signatures(&signatures) {
+            return Err(CodecError::Count(count as u64));
+        }
         Ok(Self { number, signatures, body: reader.bytes()? })
     }
 }

@@ -13,6 +13,7 @@ use anyhow::Context as _;
 use fabric_channel::authoring::{Outcome, SignedUpdate};
 use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, consenter_set, filters};
 use fabric_proto::Envelope;
+use prost::Message as _;
 
 use crate::arguments::ExplainArgs;
 use crate::artifact::{explained, read_bundle};
@@ -32,6 +33,8 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     let expiry = ExpiryCheck::At { now_unix_s: time::now_unix_s() };
     line!(report, "update of channel {}, against config sequence {}", update.channel_id(), current.sequence());
 
+    let data = update.content().encode_to_vec();
+    fabric_channel::bounds::check_update(&current, &data).context("would be refused for its cost")?;
     let signers = Signers::read(&current, &update);
     signers.describe(report);
     if update.channel_id() == current.channel_id().as_str() {

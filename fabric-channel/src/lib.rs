@@ -34,6 +34,7 @@
 //! block/       verification of blocks
 //! filters/     admission of envelopes, access of readers
 //! update/      configuration updates and CONFIG transactions
+//! bounds/      what an update or a config block would cost, before it is decoded
 //! genesis/     block 0 of a new channel
 //! authoring/   making and signing updates
 //! recovery     what consenters may sign outside consensus
@@ -58,6 +59,8 @@
 
 pub mod authoring;
 mod block;
+#[doc(hidden)]
+pub mod bounds;
 mod config;
 pub mod filters;
 pub mod first_release;
@@ -67,6 +70,7 @@ pub mod limits;
 mod msp;
 mod policy;
 pub mod recovery;
+mod unknown_fields;
 pub mod update;
 mod x509;
 

@@ -29,6 +29,7 @@ mod element;
 mod error;
 pub mod group_marks;
 pub(crate) mod maintenance;
+mod preimages;
 pub(crate) mod raft_rules;
 mod reading;
 mod result;
@@ -41,6 +42,8 @@ use fabric_proto::Envelope;
 use crate::config::bundle::Bundle;
 pub use element::{ElementKey, ElementKind};
 pub use error::{UpdateError, UpdateSet};
+#[doc(hidden)]
+pub use preimages::Preimages;
 use reading::Update;
 pub use result::ProposedConfig;
 pub use unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
@@ -55,5 +58,5 @@ pub use validation::{ValidationError, validate};
 pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, UpdateError> {
     let update = Update::read(envelope)?;
     let (root, delta) = algorithm::apply(current, &update)?;
-    Ok(ProposedConfig::new(current, root, delta, update.write_set, envelope))
+    Ok(ProposedConfig::new(current, root, delta, update, envelope))
 }

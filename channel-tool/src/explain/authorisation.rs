@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_channel::limits::UPDATE_SIGNATURES_MAX;
-use fabric_channel::update::{ElementKey, ElementKind};
+use fabric_channel::update::{ElementKey, ElementKind, Preimages};
 use fabric_channel::{
     Bundle, Identity, Policy, Shortfall, SignatureVerdict, SignatureVerdicts, SignedData, SubShortfall,
 };
@@ -28,14 +28,22 @@ impl Signers {
     pub(crate) fn read(current: &Bundle, update: &SignedUpdate) -> Self {
         let entries = update.content().signatures.iter().take(UPDATE_SIGNATURES_MAX).map(|entry| {
             let header = SignatureHeader::decode(entry.signature_header.clone()).unwrap_or_default();
-            (update.preimage(&entry.signature_header), header.creator, &entry.signature)
+            (header.creator, entry)
         });
         let entries: Vec<_> = entries.collect();
-        let signed: Vec<SignedData<'_>> =
-            entries.iter().map(|(data, identity, signature)| SignedData { data, identity, signature }).collect();
+        let mut preimages = Preimages::new(&update.content().config_update);
         let mut verdicts = SignatureVerdicts::new(current.msps());
-        let lines = signed.iter().map(|entry| describe_signature(entry, verdicts.examine(entry))).collect();
-        Self { good: current.msps().distinct_signers(&signed), lines }
+        let lines = entries.iter().map(|(identity, entry)| {
+            let signed =
+                SignedData { data: preimages.of(&entry.signature_header), identity, signature: &entry.signature };
+            describe_signature(&signed, verdicts.examine(&signed))
+        });
+        let lines = lines.collect();
+        let claims = entries.iter().map(|(identity, entry)| (&identity[..], entry));
+        let good = current.msps().distinct_verified(claims, |signer, entry| {
+            signer.verify(preimages.of(&entry.signature_header), &entry.signature).is_ok()
+        });
+        Self { good, lines }
     }
 
     /// One line for each signature.

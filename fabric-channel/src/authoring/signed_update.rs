@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::Timestamp;
 use thiserror::Error;
 
-use crate::config::config_tree::{Decoder, Group, read_text};
+use crate::config::config_tree::{Decoder, Group, contents, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 
 /// An update with the signatures of administrators.
@@ -69,6 +69,11 @@ impl SignedUpdate {
     }
 
     fn from_content(bytes: &Bytes) -> Option<Self> {
+        // Counted first, since a decoded signature takes many times the two bytes of an empty one. A list that is merely
+        // too long is read, so that the reason can be told.
+        if contents(bytes, 2).count() > 16 * UPDATE_SIGNATURES_MAX {
+            return None;
+        }
         let content = go::decode::<ConfigUpdateEnvelope>(bytes.clone()).ok()?;
         Self::from_config_update(&content.config_update, content.signatures)
     }

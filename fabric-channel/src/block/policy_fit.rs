@@ -171,8 +171,7 @@ impl Search<'_> {
     /// In Fabric a threshold of zero is met only while no child is satisfied. That is no guarantee, so the empty set
     /// counts as satisfying it here.
     fn sets_of_children(&mut self, policy: &ImplicitMetaPolicy) -> Result<Sets, PolicyFitError> {
-        let children = policy.children().iter().filter_map(|(_, child)| child.as_ref());
-        let sets = children.map(|child| self.sets_of(child)).collect::<Result<Vec<_>, _>>()?;
+        let sets = policy.sub_policies().map(|child| self.sets_of(child)).collect::<Result<Vec<_>, _>>()?;
         // One signer may serve every child.
         self.some_of(policy.threshold(), &sets, |_, _| true)
     }

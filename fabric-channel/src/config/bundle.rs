@@ -83,7 +83,7 @@ impl Bundle {
         check_hashing(&values)?;
         let orderer_addresses = read_orderer_addresses(&values, &capabilities)?;
         let consortium: Consortium = values.message("Consortium")?;
-        values.message::<Orderers>("Orderers")?;
+        values.check::<Orderers>("Orderers")?;
 
         let mut msps = Msps::new(capabilities.msp_version());
         let mut orderer = None;
@@ -188,7 +188,7 @@ fn read_application(group: &ConfigGroup, msps: &mut Msps) -> Result<ApplicationG
     let path = format!("{CHANNEL}/Application");
     let values = GroupValues::read(&path, group, &["ACLs", "Capabilities"])?;
     let capabilities = ApplicationCapabilities::new(values.message("Capabilities")?);
-    values.message::<Acls>("ACLs")?;
+    values.check::<Acls>("ACLs")?;
     if values.has("ACLs") && !capabilities.has_acls() {
         return Err(BundleError::AclsWithoutCapability);
     }
@@ -196,7 +196,7 @@ fn read_application(group: &ConfigGroup, msps: &mut Msps) -> Result<ApplicationG
     for (name, organization) in &group.groups {
         let path = format!("{path}/{name}");
         let values = GroupValues::read(path, organization, &["MSP", "AnchorPeers"])?.without_groups()?;
-        values.message::<AnchorPeers>("AnchorPeers")?;
+        values.check::<AnchorPeers>("AnchorPeers")?;
         organizations.insert(name.clone(), read_msp(&values, msps)?);
     }
     Ok(ApplicationGroup { capabilities, organizations })

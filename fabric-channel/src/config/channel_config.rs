@@ -19,10 +19,12 @@ use crate::config::bft_options::{BftOptions, BftOptionsError};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::OrdererCapabilities;
+use crate::config::config_tree::contents;
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
+use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
 
@@ -140,8 +142,14 @@ impl ChannelConfig {
     /// # Errors
     /// [`ConfigError`].
     pub fn from_bundle(bundle: Bundle) -> Result<Self, ConfigError> {
+        Self::from_shared(Arc::new(bundle))
+    }
+
+    /// The same without a copy of a bundle that the caller keeps.
+    pub(crate) fn from_shared(bundle: Arc<Bundle>) -> Result<Self, ConfigError> {
         let orderer = bundle.orderer().ok_or(ConfigError::NoOrdererGroup)?.clone();
         check_capabilities(&bundle, &orderer)?;
+        count_consenters(&bundle, &orderer)?;
         let consensus = read_consensus_type(&bundle, &orderer)?;
         let consenters = read_consenters(&consensus, &orderer, bundle.msps())?;
         let block_policy = bundle
@@ -152,7 +160,7 @@ impl ChannelConfig {
         Ok(Self {
             state: read_state(&orderer)?,
             named_settings: orderer.capabilities.settings()?,
-            bundle: Arc::new(bundle),
+            bundle,
             orderer,
             consensus,
             consenters,
@@ -362,6 +370,20 @@ fn check_capabilities(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), Con
         return Err(ConfigError::MappingWithoutCapability);
     }
     Ok(())
+}
+
+/// Refuses too many consenters before they are decoded: an empty one has two bytes, and takes over a hundred.
+fn count_consenters(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), ConfigError> {
+    let mapping = bundle.tree().group("Orderer").and_then(|group| group.values.get("Orderers"));
+    let (path, list) = match (orderer.consensus_type.r#type.as_str(), mapping) {
+        ("etcdraft", _) => (RAFT_PATH, &orderer.consensus_type.metadata),
+        ("BFT", Some(mapping)) => (MAPPING_PATH, &mapping.value),
+        _ => return Ok(()),
+    };
+    match contents(list, 1).count() {
+        0..=CONSENTERS_MAX => Ok(()),
+        count => Err(ConfigError::Consenters { path, why: ConsentersError::TooMany(count) }),
+    }
 }
 
 fn read_consensus_type(bundle: &Bundle, orderer: &OrdererGroup) -> Result<ConsensusType, ConfigError> {

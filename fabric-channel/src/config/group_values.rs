@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use fabric_proto::common::ConfigGroup;
-use fabric_proto::go;
 use fabric_proto::msp::MspConfig;
+use fabric_proto::{go, wire};
 use prost::{Message, Name};
 
 use crate::config::bundle_error::BundleError;
@@ -47,7 +47,34 @@ impl<'a> GroupValues<'a> {
         let Some(value) = self.group.values.get(key) else {
             return Ok(M::default());
         };
-        go::decode::<M>(value.value.clone()).map_err(|why| BundleError::MalformedValue {
+        self.decode(key, value.value.clone())
+    }
+
+    /// Checks that the message under `key` parses, without keeping it. The fields of a message parse together if each does
+    /// alone, so a long list never stands in memory.
+    pub(crate) fn check<M: Message + Default + Name>(&self, key: &str) -> Result<(), BundleError> {
+        let mut rest = self.bytes(key);
+        while !rest.is_empty() {
+            let length = wire::fields(&rest).flatten().next().map_or(rest.len(), |field| field.raw().len());
+            self.decode::<M>(key, rest.split_to(length))?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::message`] for a message that is one list, of which only so many entries are kept.
+    pub(crate) fn first_entries<M: Message + Default + Name>(&self, key: &str, count: usize) -> Result<M, BundleError> {
+        self.check::<M>(key)?;
+        let bytes = self.bytes(key);
+        let mut entries = 0;
+        let kept = wire::fields(&bytes).flatten().take_while(|field| {
+            entries += usize::from(field.number == 1 && field.content().is_some());
+            entries <= count
+        });
+        self.decode(key, bytes.slice(..kept.map(|field| field.raw().len()).sum::<usize>()))
+    }
+
+    fn decode<M: Message + Default + Name>(&self, key: &str, bytes: Bytes) -> Result<M, BundleError> {
+        go::decode::<M>(bytes).map_err(|why| BundleError::MalformedValue {
             path: self.path.clone(),
             key: key.to_owned(),
             why: why.to_string(),

@@ -15,6 +15,7 @@ use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ChannelCapabilities, OrdererCapabilities};
 use crate::config::go_duration;
 use crate::config::group_values::{GroupValues, read_msp};
+use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
 
 /// How envelopes are cut into blocks. All fields are positive, and `preferred_max_bytes` is at most
@@ -45,7 +46,8 @@ pub struct OrdererGroup {
     pub(crate) batch_timeout: Duration,
     pub(crate) consensus_type: ConsensusType,
     pub(crate) capabilities: OrdererCapabilities,
-    /// Absent if the value is not in the configuration at all.
+    /// Absent if the value is not in the configuration at all. A mapping that is too long to be used is cut, and stays
+    /// too long.
     pub(crate) consenter_mapping: Option<Orderers>,
     pub(crate) organizations: BTreeMap<String, OrdererOrganization>,
 }
@@ -58,8 +60,8 @@ impl OrdererGroup {
     ) -> Result<Self, BundleError> {
         let values = GroupValues::read(ORDERER, group, &ORDERER_KEYS)?;
         values.message::<ChannelRestrictions>("ChannelRestrictions")?;
-        values.message::<KafkaBrokers>("KafkaBrokers")?;
-        let consenters: Orderers = values.message("Orderers")?;
+        values.check::<KafkaBrokers>("KafkaBrokers")?;
+        let consenters: Orderers = values.first_entries("Orderers", CONSENTERS_MAX + 1)?;
         let mut organizations = BTreeMap::new();
         for (name, organization) in &group.groups {
             let read = read_organization(name, organization, channel, msps)?;

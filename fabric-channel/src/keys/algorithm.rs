@@ -136,7 +136,7 @@ pub(super) fn key_algorithm_of(oid: &[u8], parameters: Option<&[u8]>) -> Result<
         (ED25519, None) => Ok(KeyAlgorithm::Ed25519),
         (RSA, Some([5, 0])) => Ok(KeyAlgorithm::Rsa),
         (EC_PUBLIC_KEY | ED25519 | RSA, _) => Err(KeyError::Malformed),
-        _ => Err(KeyError::Unsupported(dotted(oid))),
+        _ => Err(KeyError::Unsupported(shown_oid(oid))),
     }
 }
 
@@ -146,7 +146,7 @@ fn curve_of(parameters: &[u8]) -> Result<Curve, KeyError> {
         P384 => Ok(Curve::P384),
         P521 => Ok(Curve::P521),
         P224 => Ok(Curve::P224),
-        other => Err(KeyError::Unsupported(format!("curve {}", dotted(other)))),
+        other => Err(KeyError::Unsupported(format!("curve {}", shown_oid(other)))),
     }
 }
 
@@ -173,3 +173,13 @@ const RSA_SHA512: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 13];
 const SHA256: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
 const SHA384: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2];
 const SHA512: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3];
+
+/// An object identifier for a text. The sender chooses its length, and each component takes a string.
+pub(crate) fn shown_oid(oid: &[u8]) -> String {
+    match oid.split_at_checked(OID_OCTETS_SHOWN) {
+        Some((shown, [_, ..])) => dotted(shown) + "…",
+        _ => dotted(oid),
+    }
+}
+
+const OID_OCTETS_SHOWN: usize = 64;

@@ -5,6 +5,8 @@
 
 use std::cell::Cell;
 
+use aws_lc_rs::digest::{Digest, SHA256, digest};
+
 /// The bytes that this thread has hashed so far.
 #[must_use]
 pub fn hashed_bytes() -> u64 {
@@ -14,6 +16,12 @@ pub fn hashed_bytes() -> u64 {
 /// Notes that these bytes are hashed once.
 pub(crate) fn count(bytes: &[u8]) {
     HASHED.set(HASHED.get().wrapping_add(bytes.len() as u64));
+}
+
+/// SHA-256, counted.
+pub(crate) fn sha256(bytes: &[u8]) -> Digest {
+    count(bytes);
+    digest(&SHA256, bytes)
 }
 
 thread_local! {

@@ -97,6 +97,10 @@ impl PublicKey {
     pub fn spki_der(&self) -> &Bytes {
         &self.0.spki_der
     }
+
+    pub(crate) fn spki_digest(&self) -> &[u8] {
+        self.0.spki_digest.as_ref()
+    }
 }
 
 impl PartialEq for PublicKey {

@@ -20,6 +20,7 @@ use crate::msp::identity_error::IdentityError;
 use crate::msp::provider::Msp;
 use crate::msp::setup::MspError;
 use crate::msp::version::MspVersion;
+use crate::unknown_fields::by_number;
 
 /// All MSPs of a channel.
 #[derive(Debug, Clone)]
@@ -40,24 +41,18 @@ struct Member {
 #[derive(Debug, Clone, PartialEq)]
 struct Definition {
     known: MspConfig,
-    unknown: BTreeMap<u64, Vec<u8>>,
+    unknown: Vec<u8>,
 }
 
 impl Definition {
     fn read(encoded: &Bytes) -> Option<Self> {
         let known: MspConfig = go::decode(encoded.clone()).ok()?;
-        let mut unknown = BTreeMap::<u64, Vec<u8>>::new();
-        for field in wire::fields(encoded) {
-            let field = field.ok()?;
-            let is_known = match field.number {
-                1 => field.varint().is_some(),
-                2 => field.content().is_some(),
-                _ => false,
-            };
-            if !is_known {
-                field.keep(unknown.entry(field.number).or_default());
-            }
-        }
+        wire::fields(encoded).try_for_each(|field| field.map(drop)).ok()?;
+        let unknown = by_number(encoded, |field| match field.number {
+            1 => field.varint().is_none(),
+            2 => field.content().is_none(),
+            _ => true,
+        });
         Some(Self { known, unknown })
     }
 }
@@ -193,16 +188,25 @@ impl Msps {
     /// later good one of the same identity.
     #[must_use]
     pub fn distinct_signers(&self, signed: &[SignedData<'_>]) -> Vec<Identity> {
+        let claims = signed.iter().map(|entry| (entry.identity, entry));
+        self.distinct_verified(claims, |identity, entry| identity.verify(entry.data, entry.signature).is_ok())
+    }
+
+    /// As [`Self::distinct_signers`], for a caller that puts the signed bytes together only when they are needed. Each
+    /// claim comes with its serialised identity.
+    #[doc(hidden)]
+    pub fn distinct_verified<'a, C>(
+        &self,
+        claims: impl IntoIterator<Item = (&'a [u8], C)>,
+        mut verifies: impl FnMut(&Identity, C) -> bool,
+    ) -> Vec<Identity> {
         let mut keys: BTreeSet<IdentityKey> = BTreeSet::new();
         let mut accepted = Vec::new();
-        for entry in signed {
-            let Ok(identity) = self.deserialise(entry.identity) else {
+        for (serialised, claim) in claims {
+            let Ok(identity) = self.deserialise(serialised) else {
                 continue;
             };
-            if keys.contains(identity.key()) {
-                continue;
-            }
-            if identity.verify(entry.data, entry.signature).is_ok() {
+            if !keys.contains(identity.key()) && verifies(&identity, claim) {
                 keys.insert(identity.key().clone());
                 accepted.push(identity);
             }

@@ -16,8 +16,8 @@ pub struct OuIdentifier {
 }
 
 impl OuIdentifier {
-    pub(crate) fn new(name: &str, certifiers: &[u8]) -> Self {
-        Self { name: name.to_owned(), certifiers: Bytes::copy_from_slice(certifiers) }
+    pub(crate) fn new(name: &str, certifiers: &Bytes) -> Self {
+        Self { name: name.to_owned(), certifiers: certifiers.clone() }
     }
 
     /// The unit's name as it appears in certificates.

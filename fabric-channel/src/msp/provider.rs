@@ -211,8 +211,8 @@ impl Msp {
         let Some((_, authorities)) = chain.split_first() else {
             return Vec::new();
         };
-        let certifiers = certifiers_identifier(authorities, self.identifier_hash);
-        certificate.organizational_units().iter().map(|name| OuIdentifier::new(name, certifiers.as_ref())).collect()
+        let certifiers = Bytes::copy_from_slice(certifiers_identifier(authorities, self.identifier_hash).as_ref());
+        certificate.organizational_units().iter().map(|name| OuIdentifier::new(name, &certifiers)).collect()
     }
 
     fn roles_of(&self, certificate: &Certificate, is_valid: bool, units: &[OuIdentifier]) -> Roles {

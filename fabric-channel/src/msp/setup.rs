@@ -9,6 +9,7 @@ use aws_lc_rs::digest;
 use bytes::Bytes;
 use fabric_proto::go;
 use fabric_proto::msp::{FabricCryptoConfig, FabricMspConfig, FabricOuIdentifier, MspConfig};
+use fabric_proto::wire::{self, Field};
 use thiserror::Error;
 
 use crate::keys::public_key::SigningHash;
@@ -95,6 +96,12 @@ impl Msp {
     pub fn from_config(config: &MspConfig, version: MspVersion) -> Result<Self, MspError> {
         if config.r#type != TYPE_X509 {
             return Err(MspError::Type(config.r#type));
+        }
+        // Counted first, since a decoded entry takes many times the two bytes of an empty one.
+        let is_entry = |field: &Field<'_>| LISTS.contains(&field.number) && field.content().is_some();
+        let entries = wire::fields(&config.config).flatten().filter(is_entry).count();
+        if entries > ENTRIES_UNCOUNTED_MAX.max(config.config.len() / ENTRY_BYTES_MIN) {
+            return Err(MspError::Malformed);
         }
         let config = go::decode::<FabricMspConfig>(config.config.clone()).map_err(|_| MspError::Malformed)?;
         let msp = config.name.as_str();
@@ -352,3 +359,9 @@ fn crypto_config(config: &FabricMspConfig) -> FabricCryptoConfig {
 }
 
 const TYPE_X509: i32 = 0;
+/// The repeated fields of `FabricMSPConfig`. Each entry must hold a certificate or a revocation list.
+const LISTS: [u64; 7] = [2, 3, 4, 5, 7, 9, 10];
+/// None of these is shorter: a time alone has 13 bytes.
+const ENTRY_BYTES_MIN: usize = 16;
+/// So few are decoded in any case, so that the error can name the one at fault.
+const ENTRIES_UNCOUNTED_MAX: usize = 1024;

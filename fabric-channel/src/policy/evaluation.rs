@@ -242,26 +242,32 @@ impl Rule {
 pub struct ImplicitMetaPolicy {
     sub_policy: String,
     threshold: usize,
-    children: Vec<SubPolicy>,
+    children: Children,
 }
 
-/// A child group by name with its sub-policy; absent where the group has none, which then counts as not satisfied.
-pub(crate) type SubPolicy = (String, Option<Arc<Policy>>);
+/// The child groups with their sub-policies of one name. The policies of a group share both lists, or many policies over
+/// many children would take the product of their numbers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Children {
+    pub(crate) names: Arc<[String]>,
+    /// By position among the names, ascending. A group that has none counts as not satisfied.
+    pub(crate) policies: Arc<[(usize, Arc<Policy>)]>,
+}
 
 impl ImplicitMetaPolicy {
     /// Compiles a marshalled `ImplicitMetaPolicy`. `children` resolves the name of the sub-policy in every child group.
     pub(crate) fn compile(
         bytes: &[u8],
-        children: impl FnOnce(&str) -> Result<Vec<SubPolicy>, PolicyError>,
+        children: impl FnOnce(&str) -> Result<Children, PolicyError>,
     ) -> Result<Self, PolicyError> {
         let message =
             go::decode::<fabric_proto::common::ImplicitMetaPolicy>(bytes).map_err(|_| PolicyError::Malformed)?;
         let children = children(&message.sub_policy)?;
         let threshold = match MetaRule::try_from(message.rule) {
-            _ if children.is_empty() => 0,
+            _ if children.names.is_empty() => 0,
             Ok(MetaRule::Any) => 1,
-            Ok(MetaRule::All) => children.len(),
-            Ok(MetaRule::Majority) => children.len() / 2 + 1,
+            Ok(MetaRule::All) => children.names.len(),
+            Ok(MetaRule::Majority) => children.names.len() / 2 + 1,
             // Fabric leaves the threshold of an unknown rule at zero, which is met only if no child is satisfied.
             Err(_) => 0,
         };
@@ -280,18 +286,24 @@ impl ImplicitMetaPolicy {
         self.threshold
     }
 
-    pub(crate) fn children(&self) -> &[SubPolicy] {
-        &self.children
+    /// Each child group by name, with its sub-policy if it has one.
+    pub(crate) fn children(&self) -> impl Iterator<Item = (&String, Option<&Policy>)> {
+        let mut policies = self.children.policies.iter().peekable();
+        let names = self.children.names.iter().enumerate();
+        names.map(move |(at, name)| (name, policies.next_if(|(of, _)| *of == at).map(|(_, policy)| &**policy)))
+    }
+
+    /// The sub-policies that exist.
+    pub(crate) fn sub_policies(&self) -> impl Iterator<Item = &Policy> {
+        self.children.policies.iter().map(|(_, policy)| &**policy)
     }
 
     fn fewest_signers(&self) -> Option<usize> {
-        let policies = self.children.iter().filter_map(|(_, policy)| policy.as_ref());
-        sum_of_smallest(self.threshold, policies.filter_map(|policy| policy.fewest_signers()))
+        sum_of_smallest(self.threshold, self.sub_policies().filter_map(Policy::fewest_signers))
     }
 
     fn is_satisfied_by(&self, signers: &[Identity]) -> bool {
-        let policies = self.children.iter().filter_map(|(_, policy)| policy.as_ref());
-        let mut satisfied = policies.filter(|policy| policy.is_satisfied_by(signers));
+        let mut satisfied = self.sub_policies().filter(|policy| policy.is_satisfied_by(signers));
         match self.threshold {
             0 => satisfied.next().is_none(),
             // Stops at the threshold: with many organizations, most need not be evaluated.

@@ -20,7 +20,7 @@ impl Policy {
                 lacking(policy, policy.rule(), signers, &mut vec![false; signers.len()], is_among)
             }
             Self::ImplicitMeta(policy) => {
-                let children = policy.children().iter().filter_map(|(_, child)| child.as_ref());
+                let children = policy.sub_policies();
                 let mut lacking: Vec<_> = children.filter_map(|it| it.signers_lacking(signers, is_among)).collect();
                 lacking.sort_unstable();
                 // One signer may serve every child.
@@ -36,9 +36,7 @@ impl Policy {
     pub fn has_use_for(&self, signer: &Identity) -> bool {
         match self {
             Self::Signature(policy) => policy.principals().iter().any(|principal| principal.is_satisfied_by(signer)),
-            Self::ImplicitMeta(policy) => {
-                policy.children().iter().filter_map(|(_, child)| child.as_ref()).any(|it| it.has_use_for(signer))
-            }
+            Self::ImplicitMeta(policy) => policy.sub_policies().any(|it| it.has_use_for(signer)),
         }
     }
 }

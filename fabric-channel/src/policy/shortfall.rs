@@ -51,7 +51,7 @@ fn shortfall_of_children(policy: &ImplicitMetaPolicy, signers: &[Identity]) -> S
         match child {
             Some(child) if child.is_satisfied_by(signers) => satisfied.push(group.clone()),
             _ => {
-                let why = child.as_ref().map(|child| child.shortfall(signers));
+                let why = child.map(|child| child.shortfall(signers));
                 missing.push(SubShortfall { group: group.clone(), why });
             }
         }

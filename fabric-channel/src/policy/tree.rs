@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::limits::GROUP_DEPTH_MAX;
 use crate::msp::manager::Msps;
-use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, PolicyError, SignaturePolicy};
+use crate::policy::evaluation::{Children, ImplicitMetaPolicy, Policy, PolicyError, SignaturePolicy};
 
 /// The policies of one group and its descendants.
 #[derive(Debug, Clone)]
@@ -63,9 +63,11 @@ impl PolicyTree {
             let child = Self::compile_group(child_path, child, msps, depth + 1)?;
             children.insert(name.clone(), child);
         }
+        let mut resolver =
+            Resolver { names: children.keys().cloned().collect(), groups: &children, known: BTreeMap::new() };
         let mut policies = BTreeMap::new();
         for (name, entry) in &group.policies {
-            let policy = compile_policy(entry.policy.as_ref(), &children, msps)
+            let policy = compile_policy(entry.policy.as_ref(), &mut resolver, msps)
                 .map_err(|why| PolicyTreeError::Policy { path: path.clone(), name: name.clone(), why })?;
             policies.insert(name.clone(), Arc::new(policy));
         }
@@ -113,23 +115,39 @@ impl PolicyTree {
     }
 }
 
+/// Finds sub-policies among the children of one group, once for each name.
+struct Resolver<'a> {
+    groups: &'a BTreeMap<String, PolicyTree>,
+    names: Arc<[String]>,
+    known: BTreeMap<String, Children>,
+}
+
+impl Resolver<'_> {
+    fn resolve(&mut self, sub_policy: &str) -> Result<Children, PolicyError> {
+        if let Some(known) = self.known.get(sub_policy) {
+            return Ok(known.clone());
+        }
+        if self.groups.values().any(|child| child.is_at(sub_policy)) {
+            return Err(PolicyError::SubPolicyIsGroup(sub_policy.to_owned()));
+        }
+        let groups = self.groups.values().enumerate();
+        let policies = groups.filter_map(|(at, child)| Some((at, Arc::clone(child.policy(sub_policy)?)))).collect();
+        let children = Children { names: Arc::clone(&self.names), policies };
+        self.known.insert(sub_policy.to_owned(), children.clone());
+        Ok(children)
+    }
+}
+
 fn compile_policy(
     message: Option<&PolicyMessage>,
-    children: &BTreeMap<String, PolicyTree>,
+    resolver: &mut Resolver<'_>,
     msps: &Msps,
 ) -> Result<Policy, PolicyError> {
     let message = message.ok_or(PolicyError::Missing)?;
     match message.r#type {
         TYPE_SIGNATURE => SignaturePolicy::from_bytes(&message.value, msps).map(Policy::Signature),
         TYPE_IMPLICIT_META => {
-            let resolve = |sub_policy: &str| {
-                if children.values().any(|child| child.is_at(sub_policy)) {
-                    return Err(PolicyError::SubPolicyIsGroup(sub_policy.to_owned()));
-                }
-                let found = children.iter().map(|(name, child)| (name.clone(), child.policy(sub_policy).cloned()));
-                Ok(found.collect())
-            };
-            ImplicitMetaPolicy::compile(&message.value, resolve).map(Policy::ImplicitMeta)
+            ImplicitMetaPolicy::compile(&message.value, |name| resolver.resolve(name)).map(Policy::ImplicitMeta)
         }
         other => Err(PolicyError::Type(other)),
     }

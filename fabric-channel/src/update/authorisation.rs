@@ -11,7 +11,7 @@ use super::reading::Signatures;
 use crate::config::bundle::Bundle;
 use crate::limits::UNAUTHORISED_SHOWN_MAX;
 use crate::msp::identity::Identity;
-use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
+use crate::msp::verdict::SignatureVerdict;
 use crate::policy::evaluation::Policy;
 use crate::update::unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 
@@ -20,11 +20,10 @@ pub(super) fn check(
     current: &Bundle,
     delta: &Elements<'_>,
     present: &Elements<'_>,
-    signatures: &Signatures,
+    signatures: &Signatures<'_>,
 ) -> Result<(), UpdateError> {
     let policies = find_policies(current, delta, present)?;
-    let signed = signatures.signed_data();
-    let signers = current.msps().distinct_signers(&signed);
+    let signers = signatures.distinct_signers(current.msps());
     let mut verdicts = Verdicts { signers: &signers, by_policy: BTreeMap::new() };
     let mut elements = Vec::new();
     let mut count = 0;
@@ -46,11 +45,9 @@ pub(super) fn check(
         return Ok(());
     }
     let more = count - elements.len();
-    let mut examined = SignatureVerdicts::new(current.msps());
-    let signatures: Vec<SignatureReport> =
-        signed.iter().take(UNAUTHORISED_SHOWN_MAX).map(|entry| report(examined.examine(entry))).collect();
-    let more_signatures = signed.len() - signatures.len();
-    Err(UpdateError::NotAuthorised(Box::new(Unauthorised { elements, more, signatures, more_signatures })))
+    let shown: Vec<_> = signatures.verdicts(current.msps()).take(UNAUTHORISED_SHOWN_MAX).map(report).collect();
+    let more_signatures = signatures.creators().len() - shown.len();
+    Err(UpdateError::NotAuthorised(Box::new(Unauthorised { elements, more, signatures: shown, more_signatures })))
 }
 
 /// A changed element with its present `mod_policy`, as written and as found.

@@ -199,7 +199,7 @@ impl ConfigChange {
         if let (false, Some(element)) = (self.proposed.has_effect(), self.proposed.changed().first()) {
             return Err(OrderableError::NoEffect(element.clone()));
         }
-        let config = ChannelConfig::from_bundle(Bundle::clone(&self.next))?;
+        let config = ChannelConfig::from_shared(Arc::clone(&self.next))?;
         match config.consensus() {
             ConsensusType::Bft { .. } => bft_rules::check(self.proposed.config())?,
             ConsensusType::EtcdRaft { metadata } => check_tick(metadata)?,

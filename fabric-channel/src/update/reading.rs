@@ -1,14 +1,17 @@
 //! Parsing of the update in a CONFIG_UPDATE envelope.
 
 use bytes::Bytes;
-use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, SignatureHeader};
+use fabric_proto::common::{ConfigSignature, ConfigUpdateEnvelope, HeaderType, SignatureHeader};
 use fabric_proto::wire::{self, Field};
 use fabric_proto::{Envelope, go};
 
 use super::error::UpdateError;
-use crate::config::config_tree::{Decoder, Group, TreeError, read_text};
+use super::preimages::Preimages;
+use crate::config::config_tree::{Decoder, Group, TreeError, contents, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
-use crate::msp::manager::SignedData;
+use crate::msp::identity::Identity;
+use crate::msp::manager::{Msps, SignedData};
+use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
 
 /// A parsed update with its signatures, not yet validated.
 pub(super) struct Update {
@@ -18,15 +21,11 @@ pub(super) struct Update {
     signed: ConfigUpdateEnvelope,
 }
 
-/// Signatures over an update, ready for verification.
-pub(super) struct Signatures {
-    entries: Vec<Signature>,
-}
-
-struct Signature {
-    data: Vec<u8>,
-    creator: Bytes,
-    signature: Bytes,
+/// The signatures over an update, with their headers read.
+pub(super) struct Signatures<'a> {
+    update: &'a [u8],
+    /// Each with its creator.
+    entries: Vec<(Bytes, &'a ConfigSignature)>,
 }
 
 impl Update {
@@ -34,6 +33,11 @@ impl Update {
         let header_type = envelope.header_type();
         if header_type != i32::from(HeaderType::ConfigUpdate) {
             return Err(UpdateError::NotAnUpdate { header_type });
+        }
+        // Counted first: an empty signature has two bytes, and takes 64 once it is decoded.
+        let count = contents(envelope.data(), 2).count();
+        if count > UPDATE_SIGNATURES_MAX {
+            return Err(UpdateError::TooManySignatures(count));
         }
         let signed =
             go::decode::<ConfigUpdateEnvelope>(envelope.data().clone()).map_err(|_| UpdateError::MalformedData)?;
@@ -53,32 +57,36 @@ impl Update {
         Ok(update)
     }
 
-    /// What the signatures cover: their own header, then the update.
-    pub(super) fn signatures(&self) -> Result<Signatures, UpdateError> {
-        let count = self.signed.signatures.len();
-        if count > UPDATE_SIGNATURES_MAX {
-            return Err(UpdateError::TooManySignatures(count));
-        }
-        let mut entries = Vec::with_capacity(count);
-        for (index, entry) in self.signed.signatures.iter().enumerate() {
-            let header = go::decode::<SignatureHeader>(entry.signature_header.clone())
-                .map_err(|_| UpdateError::MalformedSignatureHeader { index })?;
-            entries.push(Signature {
-                data: [&entry.signature_header[..], &self.signed.config_update[..]].concat(),
-                creator: header.creator,
-                signature: entry.signature.clone(),
-            });
-        }
-        Ok(Signatures { entries })
+    pub(super) fn signatures(&self) -> Result<Signatures<'_>, UpdateError> {
+        let entries = self.signed.signatures.iter().enumerate().map(|(index, entry)| {
+            let header = go::decode::<SignatureHeader>(entry.signature_header.clone());
+            header.map(|header| (header.creator, entry)).map_err(|_| UpdateError::MalformedSignatureHeader { index })
+        });
+        Ok(Signatures { update: &self.signed.config_update, entries: entries.collect::<Result<_, _>>()? })
     }
 }
 
-impl Signatures {
-    pub(super) fn signed_data(&self) -> Vec<SignedData<'_>> {
-        let entries = self.entries.iter();
-        entries
-            .map(|entry| SignedData { data: &entry.data, identity: &entry.creator, signature: &entry.signature })
-            .collect()
+impl Signatures<'_> {
+    /// The serialised identity that each claims.
+    pub(super) fn creators(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.entries.iter().map(|(creator, _)| creator)
+    }
+
+    /// As [`Msps::distinct_signers`].
+    pub(super) fn distinct_signers(&self, msps: &Msps) -> Vec<Identity> {
+        let mut preimages = Preimages::new(self.update);
+        msps.distinct_verified(self.entries.iter().map(|(creator, entry)| (&creator[..], entry)), |signer, entry| {
+            signer.verify(preimages.of(&entry.signature_header), &entry.signature).is_ok()
+        })
+    }
+
+    /// The verdict on each, in order, computed when it is asked for.
+    pub(super) fn verdicts(&self, msps: &Msps) -> impl Iterator<Item = SignatureVerdict> {
+        let (mut preimages, mut verdicts) = (Preimages::new(self.update), SignatureVerdicts::new(msps));
+        self.entries.iter().map(move |(identity, entry)| {
+            let data = preimages.of(&entry.signature_header);
+            verdicts.examine(&SignedData { data, identity, signature: &entry.signature })
+        })
     }
 }
 

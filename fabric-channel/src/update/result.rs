@@ -1,7 +1,8 @@
 //! The result of an authorised update.
 
+use bytes::Bytes;
 use fabric_proto::msp::SerializedIdentity;
-use fabric_proto::{Envelope, canonical, common, go};
+use fabric_proto::{Envelope, common, go};
 
 use super::element::ElementKey;
 use super::reading::Update;
@@ -17,6 +18,7 @@ pub struct ProposedConfig {
     last_update: common::Envelope,
     changed: Vec<ElementKey>,
     write_set: Option<Group>,
+    signers: Vec<Bytes>,
     has_effect: bool,
 }
 
@@ -25,7 +27,7 @@ impl ProposedConfig {
         current: &Bundle,
         root: Group,
         changed: Vec<ElementKey>,
-        write_set: Option<Group>,
+        update: Update,
         envelope: &Envelope,
     ) -> Self {
         let has_effect = current.tree().root.as_ref() != Some(&root);
@@ -33,7 +35,8 @@ impl ProposedConfig {
         let config = ConfigTree { sequence: current.sequence().wrapping_add(1), root: Some(root) };
         let last_update =
             common::Envelope { payload: envelope.payload().clone(), signature: envelope.signature().clone() };
-        Self { config, last_update, changed, write_set, has_effect }
+        let signers = update.signatures().map(|all| all.creators().cloned().collect()).unwrap_or_default();
+        Self { config, last_update, changed, write_set: update.write_set, signers, has_effect }
     }
 
     /// The configuration, its sequence one higher.
@@ -52,15 +55,12 @@ impl ProposedConfig {
     #[doc(hidden)]
     #[must_use]
     pub fn signers(&self) -> Vec<Vec<u8>> {
-        let update = canonical::encode(&self.last_update.payload, &self.last_update.signature);
-        let update = Envelope::decode(update).ok().and_then(|envelope| Update::read(&envelope).ok());
-        let Some(Ok(signatures)) = update.as_ref().map(Update::signatures) else { return Vec::new() };
-        signatures.signed_data().iter().map(|signed| signed.identity.to_vec()).collect()
+        self.signers.iter().map(|signer| signer.to_vec()).collect()
     }
 
     /// The position of the first signer whose certificate is not encoded as an authority issues it.
     pub(crate) fn misspelled_signer(&self) -> Option<usize> {
-        self.signers().iter().position(|signer| {
+        self.signers.iter().position(|signer| {
             let identity = go::decode::<SerializedIdentity>(&signer[..]).ok();
             let certificate = identity.and_then(|identity| Certificate::from_pem(&identity.id_bytes).ok());
             certificate.is_some_and(|certificate| certificate.is_misspelled())

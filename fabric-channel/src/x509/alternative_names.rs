@@ -5,41 +5,62 @@ use fabric_proto::der::{self, Elements};
 
 use crate::x509::uri::host_of;
 
-/// Names of the subject besides the distinguished one.
+/// Names of the subject besides the distinguished one. They are read again when asked for: a list of them could take many
+/// times their size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AlternativeNames {
     /// The value of the extension: two certificates with equal subject, key and names count as one in a chain.
     pub(crate) raw: Bytes,
-    pub(crate) dns: Vec<String>,
-    pub(crate) emails: Vec<String>,
-    /// The host of each URI, with its port; empty where it names none.
-    pub(crate) uri_hosts: Vec<String>,
-    pub(crate) addresses: Vec<Bytes>,
 }
 
 impl AlternativeNames {
     /// None if a name is malformed. Those of other kinds are skipped.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let mut names = Elements::new(value).inside(der::SEQUENCE)?;
-        let mut read = Self { raw: Bytes::copy_from_slice(value), ..Self::default() };
         while !names.is_empty() {
             let name = names.any()?;
-            match name.tag {
-                EMAIL => read.emails.push(ascii(name.content)?.to_owned()),
-                DNS => read.dns.push(ascii(name.content)?.to_owned()),
-                URI => read.uri_hosts.push(host_of(ascii(name.content)?).filter(|host| is_domain(host))?),
-                ADDRESS => match name.content.len() {
-                    4 | 16 => read.addresses.push(Bytes::copy_from_slice(name.content)),
-                    _ => return None,
-                },
-                _ => {}
+            let is_legible = match name.tag {
+                EMAIL | DNS => name.content.is_ascii(),
+                URI => ascii(name.content).and_then(host_of).is_some_and(|host| is_domain(&host)),
+                ADDRESS => matches!(name.content.len(), 4 | 16),
+                _ => true,
+            };
+            if !is_legible {
+                return None;
             }
         }
-        Some(read)
+        Some(Self { raw: Bytes::copy_from_slice(value) })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.dns.is_empty() && self.emails.is_empty() && self.uri_hosts.is_empty() && self.addresses.is_empty()
+        ![DNS, EMAIL, URI, ADDRESS].into_iter().any(|kind| self.has(kind))
+    }
+
+    /// True if there is a name with this tag.
+    pub(super) fn has(&self, kind: u8) -> bool {
+        self.of_kind(kind).next().is_some()
+    }
+
+    pub(super) fn dns(&self) -> impl Iterator<Item = &str> {
+        self.of_kind(DNS).filter_map(ascii)
+    }
+
+    pub(super) fn emails(&self) -> impl Iterator<Item = &str> {
+        self.of_kind(EMAIL).filter_map(ascii)
+    }
+
+    /// The host of each URI, with its port; empty where it names none.
+    pub(super) fn uri_hosts(&self) -> impl Iterator<Item = String> {
+        self.of_kind(URI).filter_map(ascii).filter_map(host_of)
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &[u8]> {
+        self.of_kind(ADDRESS)
+    }
+
+    fn of_kind(&self, kind: u8) -> impl Iterator<Item = &[u8]> {
+        let mut names = Elements::new(&self.raw).inside(der::SEQUENCE).unwrap_or(Elements::new(&[]));
+        std::iter::from_fn(move || names.any()).filter(move |name| name.tag == kind).map(|name| name.content)
     }
 }
 

@@ -13,10 +13,12 @@ mod sanitise;
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::Digest;
 use bytes::Bytes;
 use fabric_proto::der::{self, Elements, number};
 
 use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_of};
+use crate::keys::hashed;
 use crate::keys::public_key::PublicKey;
 use crate::x509::distinguished_name::DirectoryName;
 use crate::x509::error::{CertificateError, malformed};
@@ -29,13 +31,15 @@ pub struct Certificate(Arc<Parts>);
 
 struct Parts {
     der: Bytes,
+    /// Stands for it in the cache of signature checks, so that it is hashed once however often it is asked about.
+    digest: Digest,
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
     signature: Bytes,
     issuer: DirectoryName,
     subject: DirectoryName,
     subject_text: String,
-    organizational_units: Vec<String>,
+    organizational_units: Box<[String]>,
     serial: Bytes,
     version: i64,
     not_before_unix_s: i64,
@@ -90,11 +94,12 @@ impl Certificate {
         let extensions = read_extensions(version, &mut fields)?;
         Ok(Self(Arc::new(Parts {
             der: Bytes::copy_from_slice(der),
+            digest: hashed::sha256(der),
             to_be_signed: Bytes::copy_from_slice(to_be_signed.raw),
             signature_algorithm,
             signature: Bytes::copy_from_slice(&signature.right_aligned()),
             subject_text: subject.to_string(),
-            organizational_units: subject.organizational_units().map(str::to_owned).collect(),
+            organizational_units: subject.organizational_units().collect(),
             issuer,
             subject,
             serial: Bytes::copy_from_slice(der::strip_leading_zeros(serial)),

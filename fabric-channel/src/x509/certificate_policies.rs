@@ -9,8 +9,8 @@ use fabric_proto::der::{self, Elements, OBJECT_IDENTIFIER, number, shortest};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertificatePolicies {
     pub(crate) named: BTreeSet<Bytes>,
-    /// A policy of the issuer, and the one of the subject that counts as the same.
-    pub(crate) mappings: Vec<(Bytes, Bytes)>,
+    /// Encoded, since a list of them could take many times their size.
+    mappings: Bytes,
     /// The numbers of certificates after which a policy is required, mappings are inhibited, and `anyPolicy` is
     /// inhibited.
     pub(crate) explicit_after: Option<i64>,
@@ -34,12 +34,17 @@ impl CertificatePolicies {
     }
 
     pub(crate) fn read_mappings(&mut self, mut mappings: Elements<'_>) -> Option<()> {
+        self.mappings = Bytes::copy_from_slice(mappings.rest());
         while !mappings.is_empty() {
-            let mut mapping = mappings.inside(der::SEQUENCE)?;
-            let mut policy = || Some(Bytes::copy_from_slice(mapping.tagged(OBJECT_IDENTIFIER)?.content));
-            self.mappings.push((policy()?, policy()?));
+            next_mapping(&mut mappings)?;
         }
         Some(())
+    }
+
+    /// Each a policy of the issuer, and the one of the subject that counts as the same.
+    pub(crate) fn mappings(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut mappings = Elements::new(&self.mappings);
+        std::iter::from_fn(move || next_mapping(&mut mappings))
     }
 
     pub(crate) fn read_constraints(&mut self, mut constraints: Elements<'_>) -> Option<()> {
@@ -55,6 +60,11 @@ impl CertificatePolicies {
         self.no_any_after = Some(number(value.integer()?)?);
         Some(())
     }
+}
+
+fn next_mapping<'a>(mappings: &mut Elements<'a>) -> Option<(&'a [u8], &'a [u8])> {
+    let mut mapping = mappings.inside(der::SEQUENCE)?;
+    Some((mapping.tagged(OBJECT_IDENTIFIER)?.content, mapping.tagged(OBJECT_IDENTIFIER)?.content))
 }
 
 /// Components may be of any size here, unlike in other identifiers.

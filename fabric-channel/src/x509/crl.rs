@@ -12,10 +12,11 @@ use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
 use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_list};
+use crate::keys::hashed;
 use crate::x509::certificate::Certificate;
 use crate::x509::distinguished_name::is_legible_in_list;
 use crate::x509::extensions::read_frame;
-use crate::x509::{pem, time};
+use crate::x509::{pem, signature_cache, time};
 
 #[derive(Debug, Clone)]
 pub(crate) struct RevocationList {
@@ -25,6 +26,8 @@ pub(crate) struct RevocationList {
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
     signature: Bytes,
+    /// Stands for the list in the cache of signature checks. The prefix keeps it apart from certificates.
+    name: Vec<u8>,
 }
 
 /// Why a revocation list is refused.
@@ -90,6 +93,7 @@ impl RevocationList {
             to_be_signed: Bytes::copy_from_slice(to_be_signed.raw),
             signature_algorithm,
             signature: signature.into(),
+            name: [b"list", hashed::sha256(der).as_ref()].concat(),
         })
     }
 
@@ -97,10 +101,12 @@ impl RevocationList {
     /// treated as valid, so that no certificate is accepted here that peers consider revoked.
     pub(crate) fn revokes(&self, certificate: &Certificate, issuer: &Certificate) -> Result<bool, CrlError> {
         let authority = self.authority_key_id.as_deref().ok_or(CrlError::NoAuthorityKeyId)?;
+        let key = issuer.public_key();
+        let verify = || key.has_signed(self.signature_algorithm, &self.to_be_signed, &self.signature);
         Ok(issuer.subject_key_id() == Some(authority)
             && self.revoked_serials.contains(certificate.serial())
-            && (issuer.public_key().cannot_verify(self.signature_algorithm, &self.signature)
-                || issuer.public_key().has_signed(self.signature_algorithm, &self.to_be_signed, &self.signature)))
+            && (key.cannot_verify(self.signature_algorithm, &self.signature)
+                || signature_cache::verdict([key.spki_digest(), &self.name], verify)))
     }
 }
 

@@ -1,17 +1,18 @@
 //! The distinguished names in certificates, with the string types that Go accepts.
 
-use std::fmt;
+use std::{fmt, iter};
 
 use bytes::Bytes;
-use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, dotted, number};
+use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number};
 
+use crate::keys::algorithm::shown_oid;
 use crate::x509::time;
 
-/// A name, byte for byte and in parts.
+/// A name, byte for byte. Its attributes are read again when asked for: a list of them could take many times its size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DirectoryName {
     pub(crate) der: Bytes,
-    attributes: Vec<(Bytes, String)>,
+    common_name: Option<String>,
     /// True if an organizational unit is a T61String or a BMPString.
     pub(crate) has_legacy_unit: bool,
 }
@@ -20,7 +21,7 @@ impl DirectoryName {
     /// The next element. None if Go does not read it.
     pub(crate) fn read(elements: &mut Elements<'_>) -> Option<Self> {
         let name = elements.tagged(der::SEQUENCE)?;
-        let (mut relative, mut attributes) = (Elements::new(name.content), Vec::new());
+        let (mut relative, mut common_name) = (Elements::new(name.content), None);
         let mut has_legacy_unit = false;
         while !relative.is_empty() {
             let mut set = relative.inside(SET)?;
@@ -29,35 +30,46 @@ impl DirectoryName {
                 let kind = attribute.oid()?;
                 let value = attribute.any()?;
                 has_legacy_unit |= kind == ORGANIZATIONAL_UNIT && matches!(value.tag, T61_STRING | BMP_STRING);
-                attributes.push((Bytes::copy_from_slice(kind), text(value.tag, value.content)?));
+                let text = text(value.tag, value.content)?;
+                if kind == COMMON_NAME {
+                    common_name = Some(text);
+                }
             }
         }
-        Some(Self { der: Bytes::copy_from_slice(name.raw), attributes, has_legacy_unit })
+        Some(Self { der: Bytes::copy_from_slice(name.raw), common_name, has_legacy_unit })
     }
 
     /// The last common name.
     pub(crate) fn common_name(&self) -> Option<&str> {
-        self.all(COMMON_NAME).last()
+        self.common_name.as_deref()
     }
 
     /// The organizational units, in order.
-    pub(crate) fn organizational_units(&self) -> impl Iterator<Item = &str> {
-        self.all(ORGANIZATIONAL_UNIT)
+    pub(crate) fn organizational_units(&self) -> impl Iterator<Item = String> {
+        self.attributes().filter(|(kind, _)| *kind == ORGANIZATIONAL_UNIT).map(|(_, value)| value)
     }
 
-    fn all(&self, kind: &'static [u8]) -> impl Iterator<Item = &str> {
-        self.attributes.iter().filter(move |(it, _)| it == kind).map(|(_, value)| value.as_str())
+    /// The kind and text of each attribute.
+    fn attributes(&self) -> impl Iterator<Item = (&[u8], String)> {
+        let mut relative = Elements::new(&self.der).inside(der::SEQUENCE).unwrap_or(Elements::new(&[]));
+        iter::from_fn(move || relative.inside(SET)).flat_map(|mut set| {
+            iter::from_fn(move || {
+                let mut attribute = set.inside(der::SEQUENCE)?;
+                let (kind, value) = (attribute.oid()?, attribute.any()?);
+                Some((kind, text(value.tag, value.content)?))
+            })
+        })
     }
 }
 
 /// For display only.
 impl fmt::Display for DirectoryName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, (kind, value)) in self.attributes.iter().enumerate() {
+        for (at, (kind, value)) in self.attributes().enumerate() {
             let separator = if at == 0 { "" } else { ", " };
-            match ABBREVIATIONS.iter().find(|(it, _)| it == kind) {
+            match ABBREVIATIONS.iter().find(|(it, _)| *it == kind) {
                 Some((_, abbreviation)) => write!(formatter, "{separator}{abbreviation}={value}")?,
-                None => write!(formatter, "{separator}{}={value}", dotted(kind))?,
+                None => write!(formatter, "{separator}{}={value}", shown_oid(kind))?,
             }
         }
         Ok(())

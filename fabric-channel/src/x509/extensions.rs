@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, dotted, number};
+use fabric_proto::der::{self, BOOLEAN, Elements, OCTET_STRING, number};
 
+use crate::keys::algorithm::shown_oid;
 use crate::x509::alternative_names::{AlternativeNames, URI};
 use crate::x509::certificate_policies::CertificatePolicies;
 use crate::x509::error::{CertificateError, malformed};
@@ -66,7 +67,7 @@ impl Extensions {
                 return Err(malformed("an extension is repeated"));
             }
             let is_handled = extensions.take(oid, is_critical, value);
-            let is_handled = is_handled.ok_or_else(|| malformed(&format!("extension {}", dotted(oid))))?;
+            let is_handled = is_handled.ok_or_else(|| malformed(&format!("extension {}", shown_oid(oid))))?;
             extensions.has_unhandled_critical |= is_critical && !is_handled;
         }
         Ok(extensions)

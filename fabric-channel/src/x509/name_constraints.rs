@@ -1,6 +1,5 @@
 //! The name constraints of a certificate authority, as Go's chain builder evaluates them.
 
-use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
 
 use crate::x509::alternative_names::{ADDRESS, AlternativeNames, DNS, EMAIL, URI, ascii, is_domain};
@@ -43,9 +42,9 @@ impl NameConstraints {
     /// True if a constraint applies to one of these names that is not a DNS name.
     pub(crate) fn concern_more_than_dns(&self, names: &AlternativeNames) -> bool {
         [&self.permitted, &self.excluded].iter().any(|subtrees| {
-            !subtrees.emails.is_empty() && !names.emails.is_empty()
-                || !subtrees.uris.is_empty() && !names.uri_hosts.is_empty()
-                || !subtrees.networks.is_empty() && !names.addresses.is_empty()
+            !subtrees.emails.is_empty() && names.has(EMAIL)
+                || !subtrees.uris.is_empty() && names.has(URI)
+                || !subtrees.networks.is_empty() && names.has(ADDRESS)
         })
     }
 
@@ -55,20 +54,20 @@ impl NameConstraints {
             (permitted.is_empty() || permitted.iter().any(|it| is_in(it))) && !excluded.iter().any(|it| is_in(it))
         };
         let (permitted, excluded) = (&self.permitted, &self.excluded);
-        let dns = |name: &String| {
+        let dns = |name: &str| {
             let covers_a_wildcard = |base: &str| is_parent_of_wildcard(name, base);
             is_domain(name)
                 && may(&permitted.dns, &excluded.dns, &|base| is_within(name, base))
                 && !excluded.dns.iter().any(|base| covers_a_wildcard(base))
         };
-        let uri = |host: &String| match domain_of_host(host) {
+        let uri = |host: String| match domain_of_host(&host) {
             Some(domain) => {
                 may(&permitted.uris, &excluded.uris, &|base| is_within(domain, base))
                     && !excluded.uris.iter().any(|base| is_parent_of_wildcard(domain, base))
             }
             None => false,
         };
-        let email = |email: &String| match Mailbox::read(email) {
+        let email = |email: &str| match Mailbox::read(email) {
             Some(mailbox) => {
                 may(&permitted.emails, &excluded.emails, &|base| mailbox.is_in(base))
                     && !excluded
@@ -78,14 +77,14 @@ impl NameConstraints {
             }
             None => false,
         };
-        let address = |address: &Bytes| {
+        let address = |address: &[u8]| {
             (permitted.networks.is_empty() || permitted.networks.contain(address))
                 && !excluded.networks.contain(address)
         };
-        names.dns.iter().all(dns)
-            && names.uri_hosts.iter().all(uri)
-            && names.emails.iter().all(email)
-            && names.addresses.iter().all(address)
+        names.dns().all(dns)
+            && names.uri_hosts().all(uri)
+            && names.emails().all(email)
+            && names.addresses().all(address)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The process-wide cache of certificate signature checks.
+//! The process-wide cache of signature checks on certificates and revocation lists.
 //!
 //! The channels of one node share their organisations, and each of their configurations checks the same few
 //! certificates again.
@@ -11,11 +11,12 @@ use quick_cache::sync::Cache;
 use crate::keys::hashed;
 use crate::limits::KNOWN_SIGNATURES_MAX;
 
-/// The verdict on a key and a certificate; calls `verify` on a cache miss. `verify` must depend on these bytes alone.
-pub(crate) fn verdict([key, certificate]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
+/// The verdict on a key and a signed object, each named by a digest; calls `verify` on a cache miss. `verify` must depend
+/// on nothing else.
+pub(crate) fn verdict([key, signed]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());
-    for part in [key, certificate] {
+    for part in [key, signed] {
         hashed::count(part);
         context.update(part);
     }

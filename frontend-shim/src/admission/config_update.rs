@@ -19,7 +19,7 @@ use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;
 use fabric_channel::{
-    ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, consenter_set, filters, first_release,
+    ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, bounds, consenter_set, filters, first_release,
 };
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
@@ -78,6 +78,13 @@ pub(crate) fn wrap_update_at(
     let now = moment.unix_s();
     filters::check(config, update, moment.expiry_unix_s())
         .map_err(|reject| Refusal::filtered(INITIAL_CHECKS, &reject))?;
+    // The configuration block would hold all of it.
+    if update.size() > CONFIG_BLOCK_BYTES_MAX {
+        let size = update.size();
+        let info = format!("{INITIAL_CHECKS}it has {size} bytes, more than {CONFIG_BLOCK_BYTES_MAX}: split it");
+        return Err(Refusal::new(Status::BadRequest, info));
+    }
+    bounds::check_update(config.bundle(), update.data()).map_err(|excess| too_costly(INITIAL_CHECKS, excess))?;
     let change = ConfigChange::evaluate(config.bundle(), update, ExpiryCheck::At { now_unix_s: now })
         .map_err(|error| reject_change(config, &error))?;
     let applying = |why: String| {
@@ -130,7 +137,11 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         );
         return Err(Refusal::new(Status::BadRequest, info));
     }
-    Ok(())
+    bounds::check_transaction(config.bundle(), &envelope).map_err(|excess| too_costly(FINAL_CHECKS, excess))
+}
+
+fn too_costly(stage: &str, excess: bounds::Excess) -> Refusal {
+    Refusal::new(Status::BadRequest, format!("{stage}{excess}"))
 }
 
 /// The beginning of Fabric's text shows at which stage an update failed.

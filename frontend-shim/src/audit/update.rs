@@ -1,7 +1,7 @@
 //! Who submitted and who signed a configuration update, for an audit entry.
 
-use fabric_channel::limits::UPDATE_SIGNATURES_MAX;
-use fabric_channel::{Certificate, ChannelConfig, SignatureVerdicts, SignedData};
+use fabric_channel::update::Preimages;
+use fabric_channel::{Certificate, ChannelConfig, SignatureVerdicts, SignedData, bounds};
 use fabric_proto::common::{ConfigSignature, SignatureHeader};
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, go, wire};
@@ -27,7 +27,7 @@ pub struct Update {
 /// How many signatures are worth verifying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrutiny {
-    /// All: the update is valid, or comes from an administrator.
+    /// All that an update of its size may have: the update is valid, or comes from an administrator.
     Full,
     /// The first few, and only if the submitter's counts: anybody may have sent the update.
     Brief,
@@ -54,7 +54,9 @@ impl Update {
         let signed = SignedData { data: envelope.payload(), identity: creator, signature: envelope.signature() };
         let submitter = Party::new(creator, flaw(&mut msps.map(SignatureVerdicts::new), &signed));
         let (msps, examined_max) = match scrutiny {
-            Scrutiny::Full => (msps, UPDATE_SIGNATURES_MAX),
+            Scrutiny::Full => {
+                (msps, msps.map_or(SIGNERS_MAX, |msps| bounds::update_signatures_max(msps, envelope.data())))
+            }
             Scrutiny::Brief if submitter.counted => (msps, BRIEF_SIGNERS_MAX),
             Scrutiny::Brief => {
                 (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
@@ -66,13 +68,13 @@ impl Update {
             fields.filter(move |field| field.number == number).filter_map(|field| field.content())
         };
         let update = fields(CONFIG_UPDATE_FIELD).last().unwrap_or_default();
-        let mut verdicts = msps.map(SignatureVerdicts::new);
+        let (mut verdicts, mut preimages) = (msps.map(SignatureVerdicts::new), Preimages::new(update));
         let signer = |encoded: &[u8]| {
             let entry = go::decode::<ConfigSignature>(encoded).unwrap_or_default();
             let creator = go::decode::<SignatureHeader>(entry.signature_header.clone()).unwrap_or_default().creator;
             // The update may be long.
-            let data = if verdicts.is_ok() { [&entry.signature_header[..], update].concat() } else { Vec::new() };
-            let signed = SignedData { data: &data, identity: &creator, signature: &entry.signature };
+            let data = if verdicts.is_ok() { preimages.of(&entry.signature_header) } else { &[] };
+            let signed = SignedData { data, identity: &creator, signature: &entry.signature };
             Party::new(&creator, flaw(&mut verdicts, &signed))
         };
         let mut signers: Vec<Party> = fields(SIGNATURES_FIELD).take(examined_max).map(signer).collect();

@@ -6,6 +6,7 @@
 mod bare;
 mod frontends;
 mod readers;
+mod updates;
 
 use std::process::Command;
 use std::time::Duration;
@@ -262,11 +263,16 @@ impl Node {
         timeout(PATIENCE, self.0.order(1, 1)).await.expect("an envelope is taken");
     }
 
-    /// Its resident memory was below so many MiB all the time.
-    fn has_never_had(&self, mib: usize) {
+    /// The most resident memory that it has had.
+    fn peak_mib(&self) -> usize {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.process(1).id())).unwrap();
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node lives");
-        let peak = peak.trim().trim_end_matches(" kB").parse::<usize>().unwrap() >> 10;
+        peak.trim().trim_end_matches(" kB").parse::<usize>().unwrap() >> 10
+    }
+
+    /// Its resident memory was below so many MiB all the time.
+    fn has_never_had(&self, mib: usize) {
+        let peak = self.peak_mib();
         println!("{peak} MiB at most");
         // Each thread has a heap of its own.
         assert!(peak < mib + 4 * std::thread::available_parallelism().unwrap().get(), "{peak} MiB");

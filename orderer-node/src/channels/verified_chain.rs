@@ -75,6 +75,10 @@ impl VerifiedChain {
     /// # Errors
     /// What is wrong with it.
     pub(crate) fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
+        let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
+        if bytes > SIGNATURES_BYTES_MAX {
+            return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
+        }
         let number = self.next;
         let hash = match &self.rules {
             Some(Rules { verifier, .. }) => {
@@ -85,10 +89,6 @@ impl VerifiedChain {
             None => check_first(block)?,
         };
         let mut block = block.clone();
-        let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
-        if bytes > SIGNATURES_BYTES_MAX {
-            return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
-        }
         if let Some(rules) = &self.rules {
             rules.keep_good_signatures(&mut block);
         }

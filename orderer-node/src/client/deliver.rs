@@ -1,6 +1,7 @@
 //! A Deliver stream (docs/fabric-contract.md#deliver).
 
 use bytes::Bytes;
+use fabric_channel::bounds;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::orderer::deliver_response::Type as Response;
 use frontend_shim::api::client::deliver_response;
@@ -74,6 +75,8 @@ impl DeliverClient {
         let message = self.responses.message().await;
         let message = message.map_err(|status| self.connection.closed(status.message()))?;
         let message = message.ok_or_else(|| self.connection.closed("the server ended it"))?;
+        bounds::check_delivered(&message)
+            .map_err(|excess| self.connection.closed(format!("it sent a block, and {excess}")))?;
         let response = deliver_response(message).map_err(|_| self.connection.malformed())?;
         match response.r#type.ok_or_else(|| self.connection.malformed())? {
             Response::Block(block) => Ok(Some(block)),

@@ -65,21 +65,21 @@ impl<'a> Decoder<'a> {
             match (field.number, field.varint(), field.content()) {
                 (1, Some(number), _) => group.version = number,
                 (2, _, Some(entry)) => {
-                    let (name, parts) = self.read_entry(entry)?;
+                    let (name, mut parts) = self.read_entry(entry)?;
                     let mut child = Group::default();
-                    parts.iter().try_for_each(|part| self.merge_group(&mut child, part, depth + 1))?;
+                    parts.try_for_each(|part| self.merge_group(&mut child, part, depth + 1))?;
                     group.groups.insert(name, child);
                 }
                 (3, _, Some(entry)) => {
-                    let (name, parts) = self.read_entry(entry)?;
+                    let (name, mut parts) = self.read_entry(entry)?;
                     let mut value = Value::default();
-                    parts.iter().try_for_each(|part| self.merge_value(&mut value, part))?;
+                    parts.try_for_each(|part| self.merge_value(&mut value, part))?;
                     group.values.insert(name, value);
                 }
                 (4, _, Some(entry)) => {
-                    let (name, parts) = self.read_entry(entry)?;
+                    let (name, mut parts) = self.read_entry(entry)?;
                     let mut policy = PolicyEntry::default();
-                    parts.iter().try_for_each(|part| self.merge_policy(&mut policy, part))?;
+                    parts.try_for_each(|part| self.merge_policy(&mut policy, part))?;
                     group.policies.insert(name, policy);
                 }
                 (5, _, Some(text)) => group.mod_policy = read_text(text)?,
@@ -129,24 +129,26 @@ impl<'a> Decoder<'a> {
     }
 
     /// A map entry: its key, and the parts of its message, which are merged. All else in it is dropped.
-    fn read_entry(&mut self, entry: &'a [u8]) -> Result<(String, Vec<&'a [u8]>), TreeError> {
+    fn read_entry(&mut self, entry: &'a [u8]) -> Result<(String, impl Iterator<Item = &'a [u8]> + use<'a>), TreeError> {
         self.elements_left = self.elements_left.checked_sub(1).ok_or(TreeError::TooManyElements)?;
         let mut key = String::new();
-        let mut parts = Vec::new();
         for field in wire::fields(entry) {
             let field: Field<'a> = field?;
-            match (field.number, field.content()) {
-                (1, Some(text)) => key = read_text(text)?,
-                (2, Some(part)) => parts.push(part),
-                _ => {}
+            if let (1, Some(text)) = (field.number, field.content()) {
+                key = read_text(text)?;
             }
         }
-        Ok((key, parts))
+        Ok((key, contents(entry, 2)))
     }
 
     fn share(&self, bytes: &[u8]) -> Bytes {
         self.source.slice_ref(bytes)
     }
+}
+
+/// The content of each field with this number, up to the first malformed field.
+pub(crate) fn contents(message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
+    wire::fields(message).flatten().filter(move |field| field.number == number).filter_map(|field| field.content())
 }
 
 pub(crate) fn read_text(content: &[u8]) -> Result<String, TreeError> {

@@ -1,9 +1,10 @@
 //! The unknown fields of a message.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use fabric_proto::wire::{self, Field};
+use fabric_proto::wire::Field;
+
+use crate::unknown_fields::by_number;
 
 /// Unknown fields in the order in which they came.
 ///
@@ -28,19 +29,12 @@ impl UnknownFields {
     pub(crate) fn push(&mut self, field: &Field<'_>) {
         field.keep(&mut self.0);
     }
-
-    fn by_number(&self) -> BTreeMap<u64, Vec<u8>> {
-        let mut sorted: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
-        for field in wire::fields(&self.0).flatten() {
-            field.keep(sorted.entry(field.number).or_default());
-        }
-        sorted
-    }
 }
 
 impl PartialEq for UnknownFields {
     fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0 || self.0.len() == other.0.len() && self.by_number() == other.by_number()
+        self.0 == other.0
+            || self.0.len() == other.0.len() && by_number(&self.0, |_| true) == by_number(&other.0, |_| true)
     }
 }
 
@@ -54,6 +48,8 @@ impl fmt::Debug for UnknownFields {
 
 #[cfg(test)]
 mod tests {
+    use fabric_proto::wire;
+
     use super::*;
 
     fn unknown(bytes: &[u8]) -> UnknownFields {

@@ -4,9 +4,7 @@
 //! valid for the whole chain, or if it has a forbidden mapping. RFC 5280, 6.1, with the graph of RFC 9618, of which
 //! only the lowest level matters here.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use bytes::Bytes;
+use std::collections::BTreeSet;
 
 use crate::x509::certificate::Certificate;
 use crate::x509::certificate_policies::CertificatePolicies;
@@ -34,7 +32,7 @@ pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     let length = below_root.len() as i64 + 1;
     let (mut explicit, mut unmapped, mut no_any) = (Countdown(length), Countdown(length), Countdown(length));
     // Each valid policy with the identifiers that it maps to below; none once a certificate has listed no policy.
-    let mut valid = Some(BTreeMap::from([(ANY_POLICY, BTreeSet::from([ANY_POLICY]))]));
+    let mut valid = Some(Valid::from([(ANY_POLICY, ANY_POLICY)]));
     for (position, certificate) in below_root.iter().enumerate().rev() {
         let policies = &certificate.extensions().policies;
         let is_self_issued = certificate.issuer_der() == certificate.subject_der();
@@ -64,38 +62,40 @@ pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     !explicit.is_over() || valid.is_some_and(|valid| !valid.is_empty())
 }
 
-/// Valid policies, each with the identifiers that it maps to in the next certificate.
-type Valid = BTreeMap<Bytes, BTreeSet<Bytes>>;
+/// Pairs of a valid policy and an identifier that it maps to in the next certificate.
+type Valid<'a> = BTreeSet<(&'a [u8], &'a [u8])>;
+
+fn has(valid: &Valid<'_>, policy: &[u8]) -> bool {
+    valid.range((policy, &[][..])..).next().is_some_and(|(first, _)| *first == policy)
+}
 
 impl CertificatePolicies {
-    fn valid_under(&self, above: &Valid, takes_any: bool) -> Valid {
-        let expected: BTreeSet<&Bytes> = above.values().flatten().collect();
-        let is_valid = |policy: &&Bytes| expected.contains(policy) || above.contains_key(&ANY_POLICY);
-        let named = self.named.iter().filter(|policy| **policy != ANY_POLICY).filter(is_valid);
-        let inherited = expected.iter().copied().filter(|_| takes_any && self.named.contains(&ANY_POLICY));
-        named.chain(inherited).map(|policy| (policy.clone(), BTreeSet::from([policy.clone()]))).collect()
+    fn valid_under<'a>(&'a self, above: &Valid<'a>, takes_any: bool) -> Valid<'a> {
+        let expected: BTreeSet<&[u8]> = above.iter().map(|(_, below)| *below).collect();
+        let (has_any, inherits) = (has(above, ANY_POLICY), takes_any && self.named.contains(ANY_POLICY));
+        let named = self.named.iter().map(|policy| &policy[..]);
+        let named = named.filter(|policy| *policy != ANY_POLICY && (has_any || expected.contains(policy)));
+        let mut valid = Valid::new();
+        // Unlike `collect`, this makes no list of all first.
+        valid.extend(named.chain(expected.iter().copied().filter(|_| inherits)).map(|policy| (policy, policy)));
+        valid
     }
 
     /// Applies the policy mappings for the certificates below. False if `anyPolicy` is mapped.
-    fn map(&self, valid: &mut Valid, is_over: bool) -> bool {
-        if is_over {
-            self.mappings.iter().for_each(|(issuers, _)| drop(valid.remove(issuers)));
-            return true;
+    fn map<'a>(&'a self, valid: &mut Valid<'a>, is_over: bool) -> bool {
+        if !is_over && self.mappings().any(|(issuers, subjects)| issuers == ANY_POLICY || subjects == ANY_POLICY) {
+            return false;
         }
+        let has_any = has(valid, ANY_POLICY);
         let mut renamed = Valid::new();
-        for (issuers, subjects) in &self.mappings {
-            if *issuers == ANY_POLICY || *subjects == ANY_POLICY {
-                return false;
-            }
-            renamed.entry(issuers.clone()).or_default().insert(subjects.clone());
+        renamed.extend(self.mappings().filter(|(issuers, _)| has_any || has(valid, issuers)));
+        valid.retain(|(policy, _)| !has(&renamed, policy));
+        if !is_over {
+            valid.extend(renamed);
         }
-        let has_any = valid.contains_key(&ANY_POLICY);
-        valid.extend(
-            renamed.into_iter().filter(|(issuers, _)| has_any || valid.contains_key(issuers)).collect::<Vec<_>>(),
-        );
         true
     }
 }
 
 /// 2.5.29.32.0
-const ANY_POLICY: Bytes = Bytes::from_static(&[0x55, 0x1d, 32, 0]);
+const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];

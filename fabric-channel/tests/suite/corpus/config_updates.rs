@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::update::{self, ProposedConfig};
-use fabric_channel::{Bundle, ConfigChange, ConfigContent, ExpiryCheck};
+use fabric_channel::{Bundle, ConfigChange, ConfigContent, ExpiryCheck, bounds};
 use fabric_proto::Envelope;
 
 use super::cases::{UpdateCase, UpdateCorpus};
@@ -67,6 +67,7 @@ fn check_update(case: &UpdateCase, current: &Bundle) -> Result<&'static str, Str
     }
     match verdict {
         Ok(change) if case.is_accepted => {
+            bounds::check_update(current, envelope.data()).map_err(|excess| format!("too costly: {excess}"))?;
             // Once in a while is enough: the first half of it has just been compared.
             if case.id.len().is_multiple_of(RECOMPUTED_ONE_OF) {
                 let content = Bytes::from(change.proposed().to_content().encode());

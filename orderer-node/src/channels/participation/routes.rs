@@ -127,6 +127,7 @@ async fn on_block(
 impl Api {
     async fn join(&self, head: &Parts, body: Body) -> Result<Response, Refused> {
         let bytes = self.only_file(&head.headers, body, "config-block").await?;
+        fabric_channel::bounds::check_block(&bytes).map_err(|excess| bad(format!("invalid join block: {excess}")))?;
         let block = Block::decode(bytes.clone())
             .map_err(|error| bad(format!("cannot unmarshal file part config-block into a block: {error}")))?;
         let bundle = join_block::read(&block).map_err(|error| bad(format!("invalid join block: {error}")))?;

@@ -1,8 +1,8 @@
 //! The checks of a config update envelope that need no channel state.
 
 use bytes::Bytes;
-use fabric_proto::common::{ChannelHeader, ConfigUpdate, ConfigUpdateEnvelope, Envelope, HeaderType, Payload};
-use prost::Message as _;
+use fabric_proto::common::{ChannelHeader, Envelope, HeaderType, Payload};
+use prost::Message;
 
 /// Why an envelope is no update. Fabric's texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +36,21 @@ pub(super) fn channel_of(envelope: &Envelope) -> Result<String, UpdateEnvelopeEr
     update(payload.data).map(|update| update.channel_id).map_err(UpdateEnvelopeError::Update)
 }
 
+/// Only the name is decoded: admission reads the rest, once it knows what that would cost.
 fn update(data: Bytes) -> Result<ConfigUpdate, prost::DecodeError> {
     ConfigUpdate::decode(ConfigUpdateEnvelope::decode(data)?.config_update)
+}
+
+/// Fabric's message without its signatures.
+#[derive(Message)]
+struct ConfigUpdateEnvelope {
+    #[prost(bytes = "bytes", tag = "1")]
+    config_update: Bytes,
+}
+
+/// Fabric's message without its sets.
+#[derive(Message)]
+struct ConfigUpdate {
+    #[prost(string, tag = "1")]
+    channel_id: String,
 }

@@ -1,0 +1,182 @@
+//! Refuses input whose cost is out of proportion to its size, before any of it is decoded.
+//!
+//! Fabric's formats let a count multiply a size. Each signature of an update covers the whole update, and an entry of two
+//! bytes becomes a structure of a hundred. Peers accept such input, and earlier releases may have ordered it, so the
+//! parsers have to read it. These checks stand before them, wherever something new comes in: at admission, at a join, and
+//! for ordered commands from the level that has them. Stored blocks are not checked.
+//!
+//! Malformed input passes if its legible part does: the parser refuses it with the better reason.
+//! See docs/security.md#memory-and-hashing-for-one-input.
+
+mod estimate;
+
+use bytes::Bytes;
+use fabric_proto::{Envelope, canonical, wire};
+use thiserror::Error;
+
+use self::estimate::Estimate;
+use crate::config::bundle::Bundle;
+use crate::config::config_tree::contents;
+use crate::limits::{
+    BLOCK_SIGNATURES_MAX, ESTIMATED_BYTES_BASE, ESTIMATED_PER_BYTE, HASHED_BYTES_BASE, HASHED_PER_BYTE,
+    UPDATE_SIGNATURES_MAX,
+};
+use crate::msp::manager::Msps;
+
+/// Why an input is too costly to be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum Excess {
+    /// Each signature costs a hash of all that is signed.
+    #[error(
+        "it has {count} signatures, more than {count_max}, which is the limit over {signed} signed bytes: leave out \
+         those that no policy needs, or sign less at a time"
+    )]
+    Signatures {
+        /// How many it has.
+        count: usize,
+        /// How many it may have.
+        count_max: usize,
+        /// The bytes that each covers.
+        signed: usize,
+    },
+    /// Too many small parts.
+    #[error(
+        "its {bytes} bytes would take about {memory} bytes of memory, more than {memory_max}: remove empty or repeated \
+         entries from its lists, and groups that nothing uses"
+    )]
+    Memory {
+        /// Its size.
+        bytes: usize,
+        /// The estimate.
+        memory: u64,
+        /// The limit for that size.
+        memory_max: u64,
+    },
+    /// Too many certificates under too long authorities.
+    #[error(
+        "checking its certificates would hash about {hashed} bytes, more than {hashed_max}: list fewer certificates in \
+         MSPs and policies, or use shorter authority certificates and revocation lists"
+    )]
+    Hashing {
+        /// The estimate.
+        hashed: u64,
+        /// The limit for its size.
+        hashed_max: u64,
+    },
+}
+
+/// Checks the data of a CONFIG_UPDATE envelope. Its read set and write set may each repeat the present configuration
+/// without its content, so twice the cost of that is allowed on top.
+///
+/// # Errors
+/// [`Excess`].
+pub fn check_update(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
+    let update = last(data, 1);
+    check_count(contents(data, 2).count(), update_signatures_max(present.msps(), data), update.len())?;
+    let present = Estimate::of_roots(contents(&present.tree().encode(), 2));
+    let sets = Estimate::of_roots(contents(update, 2).chain(contents(update, 3)));
+    check(&sets, data.len(), &present)
+}
+
+/// How many signatures the data of a CONFIG_UPDATE envelope may have. Every organization may sign an update of any size,
+/// or a large channel could be unable to change.
+#[must_use]
+pub fn update_signatures_max(present: &Msps, data: &[u8]) -> usize {
+    signatures_max(last(data, 1).len(), data.len()).max(present.iter().count()).min(UPDATE_SIGNATURES_MAX)
+}
+
+/// Checks a CONFIG envelope that is to follow the present configuration. If it passes, so does its block.
+///
+/// # Errors
+/// [`Excess`].
+pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
+    check_config(envelope.data())?;
+    // The parts of a message that occurs twice are merged, so the last payload counts.
+    let payload = contents(envelope.data(), 2).flat_map(|update| contents(update, 1)).last().unwrap_or_default();
+    Envelope::decode(canonical::encode(payload, &[])).map_or(Ok(()), |update| check_update(present, update.data()))
+}
+
+/// Checks a marshalled block with which a channel is to be joined, opened or taken up.
+///
+/// # Errors
+/// [`Excess`].
+pub fn check_block(block: &Bytes) -> Result<(), Excess> {
+    check_lists(block)?;
+    // A block with more entries is no config block, and none of them is read.
+    let envelope = list(block, 2).next().and_then(|entry| Envelope::decode(block.slice_ref(entry)).ok());
+    envelope.filter(Envelope::is_config).map_or(Ok(()), |envelope| check_config(envelope.data()))
+}
+
+/// Checks the block in a marshalled `DeliverResponse`. A configuration counts only in block 0. Every later one is verified
+/// before it is read, and a chain must not end at one that was ordered.
+///
+/// # Errors
+/// [`Excess`].
+pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
+    // The decoder would merge several blocks into one.
+    let blocks = contents(response, 2);
+    let block = match contents(response, 2).nth(1) {
+        Some(_) => Bytes::from(blocks.flatten().copied().collect::<Vec<u8>>()),
+        None => response.slice_ref(last(response, 2)),
+    };
+    let numbers = contents(&block, 1).flat_map(wire::fields).flatten().filter(|field| field.number == 1);
+    match numbers.filter_map(|field| field.varint()).last() {
+        None | Some(0) => check_block(&block),
+        Some(_) => check_lists(&block),
+    }
+}
+
+/// The entries, the metadata slots and the signatures of a block.
+fn check_lists(block: &[u8]) -> Result<(), Excess> {
+    let entries = list(block, 2).count() + list(block, 3).count();
+    check(&Estimate::of_byte_strings(entries), block.len(), &Estimate::default())?;
+    // The slot LAST_CONFIG has the same form.
+    list(block, 3).take(2).try_for_each(check_block_signatures)
+}
+
+/// The entries (2) or the metadata slots (3) of a block.
+fn list(block: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
+    contents(block, number).flat_map(|list| contents(list, 1))
+}
+
+/// Checks the content of a block's slot SIGNATURES.
+///
+/// # Errors
+/// [`Excess::Signatures`].
+pub fn check_block_signatures(slot: &[u8]) -> Result<(), Excess> {
+    let value = last(slot, 1).len();
+    check_count(contents(slot, 2).count(), signatures_max(value, slot.len()).min(BLOCK_SIGNATURES_MAX), value)
+}
+
+/// The configuration in the data of a CONFIG envelope, by its own size: every node must be able to join with it.
+fn check_config(content: &[u8]) -> Result<(), Excess> {
+    let estimate = Estimate::of_roots(contents(content, 1).flat_map(|config| contents(config, 2)));
+    check(&estimate, contents(content, 1).map(<[u8]>::len).sum(), &Estimate::default())
+}
+
+fn check(estimate: &Estimate, bytes: usize, present: &Estimate) -> Result<(), Excess> {
+    let memory = estimate.memory();
+    let memory_max = ESTIMATED_BYTES_BASE + ESTIMATED_PER_BYTE * bytes as u64 + 2 * present.memory();
+    if memory > memory_max {
+        return Err(Excess::Memory { bytes, memory, memory_max });
+    }
+    let (hashed, hashed_max) = (estimate.hashed(present), hashed_max(bytes) + 2 * present.hashed(present));
+    if hashed > hashed_max { Err(Excess::Hashing { hashed, hashed_max }) } else { Ok(()) }
+}
+
+fn check_count(count: usize, count_max: usize, signed: usize) -> Result<(), Excess> {
+    if count > count_max { Err(Excess::Signatures { count, count_max, signed }) } else { Ok(()) }
+}
+
+fn signatures_max(signed: usize, bytes: usize) -> usize {
+    usize::try_from(hashed_max(bytes) / signed.max(1) as u64).unwrap_or(usize::MAX)
+}
+
+const fn hashed_max(bytes: usize) -> u64 {
+    HASHED_BYTES_BASE + HASHED_PER_BYTE * bytes as u64
+}
+
+/// A field of bytes: of several, the last counts.
+fn last(message: &[u8], number: u64) -> &[u8] {
+    contents(message, number).last().unwrap_or_default()
+}
