@@ -1,7 +1,7 @@
 //! Fuzz targets for every decoder that faces a socket or a disk.
 //!
 //! A target is a function from bytes to an [`Outcome`] in the table [`TARGETS`]. It must not panic, must stay within
-//! its bound of memory, and checks what has to hold of the result: what decodes encodes to the same bytes, what is
+//! its bounds of memory and hashing, and checks what has to hold of the result: what decodes encodes to the same bytes, what is
 //! damaged never yields what was not written, what one part admits the next one admits too.
 //!
 //! ```text
@@ -22,6 +22,7 @@ mod damage;
 mod fixtures;
 pub mod mutate;
 mod outcome;
+pub mod products;
 pub mod runner;
 mod sealed;
 mod target;
@@ -35,7 +36,7 @@ pub use targets::TARGETS;
 /// The target of this name.
 #[must_use]
 pub fn target(name: &str) -> Option<&'static Target> {
-    TARGETS.iter().find(|target| target.name == name)
+    TARGETS.iter().chain(products::DOORS).find(|target| target.name == name)
 }
 
 /// Counts what is allocated, so that a bound on it can be checked.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
 use fuzz::campaign::{self, Until};
-use fuzz::{TARGETS, Target, corpus, runner, target};
+use fuzz::{TARGETS, Target, corpus, products, runner, target};
 
 /// Mutates the corpus of one target, or of all in turn.
 #[derive(Debug, Parser)]
@@ -42,6 +42,15 @@ enum Command {
     List,
     /// Writes the seeds of the corpus again.
     Seeds,
+    /// Runs the known products and inflated inputs through the doors, and prints what each costs.
+    Products {
+        /// How many inflated inputs for each door.
+        #[arg(long, default_value_t = 200)]
+        runs: usize,
+        /// The same seed gives the same inputs.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Runs one input.
     Replay {
         /// The name of a target.
@@ -60,6 +69,7 @@ fn main() -> anyhow::Result<()> {
                 println!("{:20} {} seeds", target.name, corpus::write_seeds(target)?);
             }
         }
+        Some(Command::Products { runs, seed }) => multiply(*runs, *seed)?,
         Some(Command::Replay { target, file }) => {
             let input = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
             match runner::measure(find(target)?, &input) {
@@ -97,6 +107,27 @@ fn search(args: &Args) -> anyhow::Result<()> {
     }
     if failed > 0 {
         bail!("{failed} targets failed");
+    }
+    Ok(())
+}
+
+fn multiply(runs: usize, seed: u64) -> anyhow::Result<()> {
+    let mut failed = 0;
+    for door in products::DOORS {
+        let known = (door.seeds)();
+        for input in known.iter().cloned().chain(products::inflated(&known, seed, runs)) {
+            print!("{} {} of {} KiB: ", door.name, input.name, input.bytes.len() >> 10);
+            match runner::measure(door, &input.bytes) {
+                Ok((outcome, peak)) => println!("{} KiB, {outcome}", peak >> 10),
+                Err(failure) => {
+                    println!("FAILED {}", runner::report(door, &input.bytes, &failure)?);
+                    failed += 1;
+                }
+            }
+        }
+    }
+    if failed > 0 {
+        bail!("{failed} inputs failed");
     }
     Ok(())
 }

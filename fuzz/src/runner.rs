@@ -20,6 +20,13 @@ pub enum Failure {
         /// Bytes allowed.
         bytes_max: usize,
     },
+    /// More hashing than an input of this length may cost.
+    Hashing {
+        /// Bytes hashed.
+        hashed: u64,
+        /// Bytes allowed.
+        bytes_max: u64,
+    },
     /// More time than any input may take.
     Time(Duration),
 }
@@ -37,25 +44,31 @@ pub fn run(target: &Target, input: &[u8]) -> Result<Outcome, Failure> {
 /// # Errors
 /// See [`Failure`].
 pub fn measure(target: &Target, input: &[u8]) -> Result<(Outcome, usize), Failure> {
-    let bytes_max = target.heap.bytes_max(input.len());
-    let (outcome, peak) = once(target, input)?;
-    if peak <= bytes_max {
-        return Ok((outcome, peak));
+    match once(target, input) {
+        // What is made once for all runs counts for the first one only.
+        Err(Failure::Memory { .. } | Failure::Hashing { .. }) => once(target, input),
+        measured => measured,
     }
-    // What is made once for all runs counts for the first one only.
-    let (outcome, peak) = once(target, input)?;
-    if peak <= bytes_max { Ok((outcome, peak)) } else { Err(Failure::Memory { peak, bytes_max }) }
 }
 
 fn once(target: &Target, input: &[u8]) -> Result<(Outcome, usize), Failure> {
     crate::HEAP.reset_peak_usage();
-    let before = crate::HEAP.current_usage();
+    let (before, hashed_before) = (crate::HEAP.current_usage(), fabric_channel::hashed_bytes());
     let start = Instant::now();
     let outcome = catch_unwind(AssertUnwindSafe(|| (target.run)(input))).map_err(|_| Failure::Panic)?;
+    let (peak, bytes_max) = (crate::HEAP.peak_usage().saturating_sub(before), target.heap.bytes_max(input.len()));
+    if peak > bytes_max {
+        return Err(Failure::Memory { peak, bytes_max });
+    }
+    let (hashed, bytes_max) =
+        (fabric_channel::hashed_bytes() - hashed_before, target.heap.hashed_bytes_max(input.len()));
+    if hashed > bytes_max {
+        return Err(Failure::Hashing { hashed, bytes_max });
+    }
     if start.elapsed() > RUN_TIME_MAX {
         return Err(Failure::Time(start.elapsed()));
     }
-    Ok((outcome, crate::HEAP.peak_usage().saturating_sub(before)))
+    Ok((outcome, peak))
 }
 
 /// Keeps an input that failed, and says how to run it again.
@@ -85,6 +98,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Panic => f.write_str("panicked"),
             Self::Memory { peak, bytes_max } => write!(f, "took {peak} bytes of memory, {bytes_max} are allowed"),
+            Self::Hashing { hashed, bytes_max } => write!(f, "hashed {hashed} bytes, {bytes_max} are allowed"),
             Self::Time(time) => write!(f, "took {time:?}, {RUN_TIME_MAX:?} are allowed"),
         }
     }

@@ -56,11 +56,20 @@ impl Heap {
     pub const MEDIUM: Self = Self { base: 128 << 10, per_byte: 96 };
     /// For readers that hold a window of a file, or a whole connection.
     pub const LARGE: Self = Self { base: 6 << 20, per_byte: 96 };
+    /// What a node promises for every input.
+    pub const PROMISED: Self = Self { base: 16 << 20, per_byte: 20 };
 
     /// The bound for an input of this length.
     #[must_use]
     pub const fn bytes_max(self, input: usize) -> usize {
         self.base + self.per_byte * input
+    }
+
+    /// The bytes that signature checks may hash for an input of this length: four passes over what
+    /// [`fabric_channel::limits`] allows in one. The fixed part grows with that of the memory.
+    #[must_use]
+    pub const fn hashed_bytes_max(self, input: usize) -> u64 {
+        (8 * self.base + 256 * input) as u64
     }
 }
 

@@ -32,6 +32,44 @@ pub fn mutate(random: &mut Rng, input: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
+/// Makes a message about so many bytes longer, by repeating a field: as it is, empty, under ever new names, or beside a
+/// long one. `None` if the input is no message.
+pub fn inflate(random: &mut Rng, input: &[u8], bytes: usize) -> Option<Vec<u8>> {
+    let mut fields = parse(input, 0)?;
+    let is_beside_long = random.u8(..4) == 0;
+    let bytes = if is_beside_long { bytes / 2 } else { bytes };
+    if is_beside_long {
+        descend(random, &mut fields).push(Field { number: 15, value: Value::Bytes(vec![0; bytes]) });
+    }
+    let list = descend(random, &mut fields);
+    let (mut repeated, way) = (random.choice(&*list)?.clone(), random.u8(..4));
+    let mut grown = Vec::new();
+    for at in 0_u32.. {
+        let name = || Field { number: 1, value: Value::Bytes(format!("{at:x}").into_bytes()) };
+        match (way, &mut repeated.value) {
+            (0, value) => *value = Value::Bytes(Vec::new()),
+            (1, value) => *value = Value::Message(vec![name()]),
+            (2, Value::Message(entry)) if !entry.is_empty() => entry[0] = name(),
+            _ => {}
+        }
+        write(std::slice::from_ref(&repeated), &mut grown);
+        list.push(repeated.clone());
+        if grown.len() >= bytes {
+            break;
+        }
+    }
+    let mut out = Vec::new();
+    write(&fields, &mut out);
+    Some(out)
+}
+
+/// One field with this content.
+pub fn field(number: u64, content: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    fabric_proto::wire::push_content(&mut out, number, content);
+    out
+}
+
 /// A list of fields at a random depth.
 fn descend<'a>(random: &mut Rng, fields: &'a mut Vec<Field>) -> &'a mut Vec<Field> {
     let inner: Vec<usize> = (0..fields.len()).filter(|&at| matches!(fields[at].value, Value::Message(_))).collect();

@@ -6,7 +6,7 @@ use std::fs;
 use std::sync::{Mutex, PoisonError};
 
 use fuzz::campaign::{self, Until};
-use fuzz::{SEED, TARGETS, corpus, runner};
+use fuzz::{SEED, TARGETS, corpus, products, runner};
 
 /// Memory is counted for the whole process, so tests must not overlap.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -29,6 +29,27 @@ fn no_kept_input_and_nothing_like_one_breaks_a_decoder() {
         println!("{:20} {report}", target.name);
         if let Some((input, failure)) = &report.failure {
             failed.push(runner::report(target, input, failure).unwrap());
+        }
+    }
+    assert!(failed.is_empty(), "\n{}", failed.join("\n"));
+}
+
+#[test]
+fn no_input_multiplies_memory_or_hashing_and_ordinary_ones_pass() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failed = Vec::new();
+    for door in products::DOORS {
+        let known = (door.seeds)();
+        for input in known.iter().cloned().chain(products::inflated(&known, 1, door.test_runs)) {
+            match runner::run(door, &input.bytes) {
+                Ok(outcome) if input.name.starts_with(SEED) && !outcome.is_accepted() => {
+                    failed.push(format!("{} {}: {outcome}", door.name, input.name));
+                }
+                Ok(_) => {}
+                Err(why) => {
+                    failed.push(format!("{}, {}", input.name, runner::report(door, &input.bytes, &why).unwrap()))
+                }
+            }
         }
     }
     assert!(failed.is_empty(), "\n{}", failed.join("\n"));

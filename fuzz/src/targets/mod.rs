@@ -18,7 +18,7 @@ mod protocol;
 mod rules;
 mod session;
 mod snapshot;
-mod update;
+pub mod update;
 
 use crate::target::Target;
 

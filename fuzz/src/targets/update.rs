@@ -218,12 +218,12 @@ fn real_config(number: u32) -> Option<&'static ChannelConfig> {
 }
 
 /// Who signs mutated updates.
-struct Administrator {
-    creator: Bytes,
+pub struct Administrator {
+    pub creator: Bytes,
     key: SigningKey,
 }
 
-static ADMINISTRATORS: LazyLock<[Administrator; 3]> = LazyLock::new(|| {
+pub static ADMINISTRATORS: LazyLock<[Administrator; 3]> = LazyLock::new(|| {
     let read = |msp_id, certificate: &[u8], key: &str| Administrator {
         creator: serialise(msp_id, certificate),
         key: SigningKey::from_pkcs8_pem(key).expect("a key in PKCS#8"),
@@ -248,7 +248,7 @@ static ADMINISTRATORS: LazyLock<[Administrator; 3]> = LazyLock::new(|| {
 });
 
 impl Administrator {
-    fn signature(&self, config_update: &[u8]) -> ConfigSignature {
+    pub fn signature(&self, config_update: &[u8]) -> ConfigSignature {
         let header = SignatureHeader { creator: self.creator.clone(), nonce: Bytes::from_static(&[1; 24]) };
         let signature_header = Bytes::from(header.encode_to_vec());
         let signature = self.over(&[&signature_header[..], config_update].concat());
@@ -256,7 +256,7 @@ impl Administrator {
     }
 
     /// The same bytes for the same message, always.
-    fn over(&self, message: &[u8]) -> Bytes {
+    pub fn over(&self, message: &[u8]) -> Bytes {
         let signature: p256::ecdsa::Signature = self.key.sign(message);
         to_low_s(Curve::P256, signature.to_der().as_bytes()).expect("a signature").into()
     }
@@ -327,4 +327,4 @@ fn judged(target: fn(&[u8]) -> Outcome, name: String, input: Vec<u8>) -> Seed {
 
 const HEAP: Heap = Heap { base: 8 << 20, per_byte: 512 };
 /// When the corpus was made, nearly: August 2026.
-const NOW_UNIX_S: i64 = 1_786_000_000;
+pub const NOW_UNIX_S: i64 = 1_786_000_000;

@@ -1,0 +1,179 @@
+//! Inputs in which bounds could multiply: one thing many times, or many things beside a large one.
+//!
+//! The targets of the corpus do much more than a node, to compare results, and their inputs are small. A *door* does only
+//! what a node does with an input, so it is held to the bound that docs/security.md#memory-and-hashing-for-one-input
+//! promises. Its inputs are too large to keep. They are generated: the known products, and ordinary inputs that are
+//! inflated at random places.
+
+mod certificates;
+mod configurations;
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use block_store::body::read_body;
+use block_store::fetch::{GivenBlock, Told};
+use blockcutter::config_block::ConfigBlock;
+use bytes::Bytes;
+use fabric_channel::{BlockVerifier, bounds};
+use fabric_proto::Envelope;
+use fabric_proto::common::{BlockMetadata, HeaderType, Metadata};
+use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
+use fabric_proto::orderer::deliver_response::Type as Response;
+use fastrand::Rng;
+use frontend_shim::admission::authentication::Moment;
+use frontend_shim::admission::config_update::wrap_update;
+use frontend_shim::api::client::deliver_response;
+use frontend_shim::audit::{Scrutiny, Update};
+use prost::Message as _;
+use replica_host::net::framing::Frame;
+
+use crate::fixtures::{CHAIN, CONFIG, block};
+use crate::outcome::Outcome;
+use crate::target::{Heap, Seed, Target};
+use crate::targets::update::{ADMINISTRATORS, NOW_UNIX_S};
+use crate::wire::{self, field};
+
+/// Every door. `seeds` gives its ordinary inputs and its known products, `test_runs` the number of inflated ones.
+pub const DOORS: &[Target] = &[
+    Target {
+        name: "door_update",
+        about: "a signed update at admission and in the audit log, on a channel whose policies let everything pass",
+        run: update,
+        seeds: configurations::updates,
+        heap: Heap::PROMISED,
+        test_runs: 16,
+    },
+    Target {
+        name: "door_config_block",
+        about: "a block with which a channel is joined or opened",
+        run: config_block,
+        seeds: configurations::blocks,
+        heap: Heap::PROMISED,
+        test_runs: 32,
+    },
+    Target {
+        name: "door_creator",
+        about: "the creator of an envelope, which is read before anybody is authenticated",
+        run: creator,
+        seeds: certificates::creators,
+        heap: Heap::PROMISED,
+        test_runs: 2,
+    },
+    Target {
+        name: "door_delivered_block",
+        about: "what another orderer answers to a node that follows a channel",
+        run: delivered_block,
+        seeds: deliveries,
+        heap: Heap::PROMISED,
+        test_runs: 8,
+    },
+    Target {
+        name: "door_block_data",
+        about: "the data of a block that another node pushes or serves",
+        run: |input| read_body(&Bytes::copy_from_slice(input)).map(|_| "data").into(),
+        seeds: || {
+            let ordinary = block(1).data.unwrap_or_default().encode_to_vec();
+            vec![Seed::new("real", ordinary), Seed::case("empty-entries", field(1, b"").repeat(2 << 20))]
+        },
+        heap: Heap::PROMISED,
+        test_runs: 4,
+    },
+    Target {
+        name: "door_block_signatures",
+        about: "the signatures of a block that another node serves",
+        run: block_signatures,
+        seeds: signature_slots,
+        heap: Heap::PROMISED,
+        test_runs: 8,
+    },
+];
+
+/// So many inflated forms of the first of these inputs, which is an ordinary one. The same seed gives the same forms.
+pub fn inflated(inputs: &[Seed], seed: u64, runs: usize) -> impl Iterator<Item = Seed> {
+    let mut random = Rng::with_seed(seed);
+    (0..runs).filter_map(move |run| {
+        let bytes = wire::inflate(&mut random, &inputs.first()?.bytes, INFLATED_BYTES)?;
+        Some(Seed::case(format_args!("inflated-{run}"), bytes))
+    })
+}
+
+fn update(input: &[u8]) -> Outcome {
+    let envelope = configurations::envelope(HeaderType::ConfigUpdate, input);
+    let envelope = Envelope::decode(envelope).expect("our own envelope");
+    let config = configurations::present();
+    let moment = Moment::at(UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S.unsigned_abs()));
+    let wrapped = wrap_update(config, &envelope, &ADMINISTRATORS[2], moment);
+    drop(Update::examine(Some(config), &envelope, Scrutiny::Full));
+    wrapped.map(|_| "an update").map_err(|refusal| refusal.info).into()
+}
+
+fn config_block(input: &[u8]) -> Outcome {
+    let input = Bytes::copy_from_slice(input);
+    if let Err(excess) = bounds::check_block(&input) {
+        return Outcome::refused(excess);
+    }
+    ConfigBlock::decode(input).map(|_| "a configuration").into()
+}
+
+fn creator(input: &[u8]) -> Outcome {
+    match certificates::MSPS.deserialise(input) {
+        Ok(identity) => identity.validity().map(|()| "a member").into(),
+        Err(error) => Outcome::refused(error),
+    }
+}
+
+fn block_signatures(input: &[u8]) -> Outcome {
+    let given = GivenBlock { number: 1, signatures: Bytes::copy_from_slice(input), body: Bytes::new() };
+    let sent = Told::Block(given).encode();
+    match Told::decode(Frame { kind: sent[4], payload: sent.slice(5..) }) {
+        Ok(Told::Block(given)) => {
+            let (header, slots) = (block(1).header.unwrap_or_default(), vec![given.signatures]);
+            let verdict = BlockVerifier::new(&CONFIG).verify_signatures(&header, &BlockMetadata { metadata: slots });
+            verdict.map(|()| "a certificate").into()
+        }
+        Ok(other) => panic!("a block is read as {other:?}"),
+        Err(error) => Outcome::refused(error),
+    }
+}
+
+fn delivered_block(input: &[u8]) -> Outcome {
+    let input = Bytes::copy_from_slice(input);
+    if let Err(excess) = bounds::check_delivered(&input) {
+        return Outcome::refused(excess);
+    }
+    match deliver_response(input).map(|response| response.r#type) {
+        Ok(Some(Response::Block(block))) => {
+            let verdict = BlockVerifier::new(&CONFIG).verify_block(&block, 1, None);
+            Outcome::from(verdict.map(|()| "a block")).and(&last_config_index(&block).into())
+        }
+        _ => Outcome::refused("no block"),
+    }
+}
+
+fn deliveries() -> Vec<Seed> {
+    let real = field(2, CHAIN[1]);
+    let mut inputs = vec![
+        Seed::new("real", real.clone()),
+        Seed::case("empty-entries", field(2, &field(2, &field(1, b"").repeat((1 << 20) + 1)))),
+        Seed::case("merged-blocks", [real, field(2, &field(3, &field(1, b"").repeat(1024))).repeat(1025)].concat()),
+    ];
+    for Seed { name, bytes } in signature_slots().into_iter().skip(1) {
+        let mut block = block(1);
+        block.metadata.get_or_insert_default().metadata[0] = bytes.into();
+        inputs.push(Seed { name, bytes: field(2, &block.encode_to_vec()) });
+    }
+    inputs
+}
+
+fn signature_slots() -> Vec<Seed> {
+    let real = parse_signatures_slot(&block(1).metadata.unwrap_or_default()).expect("real signatures");
+    let long = Metadata { value: vec![0; 800 << 10].into(), signatures: vec![real.signatures[0].clone(); 1024] };
+    vec![
+        Seed::new("real", real.encode_to_vec()),
+        Seed::case("empty-signatures", field(2, b"").repeat(500_000)),
+        Seed::case("long-value-many-signatures", long.encode_to_vec()),
+    ]
+}
+
+/// Enough for a factor of 50 to exceed the fixed part of the bound.
+const INFLATED_BYTES: usize = 600 << 10;
