@@ -194,6 +194,8 @@ BFT:
     RestTime: 5m
     # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).
     LedgerMiBMax: 0
+    # The pace at which all ledgers are read to find damage. 0 turns that off (docs/backup-and-recovery.md#damaged-files).
+    ScrubMiBPerSecond: 2
 
     # The next six settings must be equal on all nodes and standalone frontends of a group. A channel can name
     # its own, and only those can change once it is joined (docs/configuration.md#shared-settings).

@@ -101,10 +101,10 @@ groups:
         annotations:
           summary: "the journal of {{ $labels.instance }} waits {{ $value }} s for each sync"
       - alert: OrdererDiskDamaged
-        expr: increase(ordering_journal_damage[1h]) > 0 or ordering_ledger_damaged > 0
+        expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot read what it wrote"
+          summary: "{{ $labels.instance }} has found damage on its disk"
       - alert: OrdererCertificateEnds
         expr: ordering_certificate_expiry_seconds < 30 * 86400
         labels: {severity: warning}

@@ -11,13 +11,13 @@
 //! that it cuts wait in the `backlog`.
 //!
 //! A [pruned](Ledger::prune) ledger has every block from [`Ledger::first`] on, and a few earlier ones in its `base`.
+//! A damaged one that was opened for `repair` has all but those that the damage has hit.
 
 mod backlog;
 mod base;
 mod block;
 mod budget;
 mod cache;
-mod damage;
 mod error;
 mod files;
 mod index;
@@ -27,6 +27,7 @@ mod pieces;
 mod pruning;
 mod reading;
 mod recovery;
+mod repair;
 mod response;
 mod segment;
 mod summary;
@@ -49,7 +50,6 @@ use tokio::sync::watch;
 use self::backlog::Backlog;
 pub use self::block::{MalformedBlock, StoredBlock};
 use self::cache::Cache;
-pub use self::damage::Damage;
 pub use self::error::LedgerError;
 use self::files::Files;
 use self::index::Index;
@@ -57,6 +57,9 @@ pub use self::missing::{Link, Missing};
 pub use self::packed::PIECE_BYTES;
 pub use self::pieces::BlockPieces;
 pub use self::pruning::PruneError;
+pub use self::repair::front::Damage;
+#[doc(hidden)]
+pub use self::repair::{DamageReport, scrub::Scrub};
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
@@ -67,7 +70,7 @@ pub struct Ledger {
     state: Mutex<State>,
     /// Held during a sync: of two concurrent syncs only one would see a failure.
     syncing: Mutex<()>,
-    /// Held while the ledger is pruned. The dropped segments below this one are known to be empty.
+    /// Held while files are pruned, replaced or scrubbed. The dropped segments below this one are known to be empty.
     swept: Mutex<u32>,
     /// That of the index, for readers that must not take the lock.
     first: AtomicU64,
@@ -76,6 +79,10 @@ pub struct Ledger {
     certified: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
+    /// Locked after the state.
+    flaws: Mutex<repair::flaws::Flaws>,
+    /// Does a read set a changed bit back?
+    is_mending: bool,
     store_time: Histogram,
 }
 
@@ -135,9 +142,12 @@ impl Ledger {
     /// Opens the ledger on a disk that nothing else uses. Errors name `dir` as its location.
     pub fn open_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         let segment_bytes = options.segment_bytes.min(LEDGER_SEGMENT_BYTES);
-        let (files, index, statement) = recovery::recover(disk, dir, segment_bytes)?;
+        Ok(Self::of(recovery::recover(disk, dir, segment_bytes)?, options))
+    }
+
+    fn of((files, index, statement): recovery::Recovered, options: LedgerOptions) -> Self {
         let heights = Heights { height: index.height(), certified: index.certified() };
-        Ok(Self {
+        Self {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
             state: Mutex::new(State { files, index, backlog: None, statement }),
@@ -146,8 +156,10 @@ impl Ledger {
             heights: watch::Sender::new(heights),
             certified: watch::Sender::new(heights.certified),
             damage: OnceLock::new(),
+            flaws: Mutex::default(),
+            is_mending: false,
             store_time: Histogram::default(),
-        })
+        }
     }
 
     /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open the
@@ -265,7 +277,7 @@ impl Ledger {
     fn write_summary(&self) {
         let Some((disk, full)) = self.state().files.take_full() else { return };
         // The next start must come upon damage that a read has found.
-        if self.damage.get().is_none() {
+        if !self.flaws().files.contains_key(&full.head.number) {
             self.store_summary(&*disk, &full);
         }
     }
@@ -275,7 +287,7 @@ impl Ledger {
             tracing::debug!(%error, segment = full.head.number, "the next start reads this segment again");
         }
         // A read that found damage meanwhile had no summary to remove.
-        if self.damage.get().is_some()
+        if self.flaws().files.contains_key(&full.head.number)
             && let Err(error) = summary::forget(disk, full.head.number)
         {
             tracing::warn!(%error, "the next start will not notice this damage");

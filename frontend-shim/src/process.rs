@@ -3,5 +3,6 @@
 pub mod config;
 mod group_frontends;
 pub mod log;
+mod repair;
 pub mod standalone;
 pub mod status;

@@ -19,5 +19,7 @@ pub mod programs;
 pub mod recover;
 pub mod sessions;
 mod stop_signals;
+#[doc(hidden)]
+pub mod verify;
 
 pub use deprecated::*;

@@ -12,7 +12,7 @@ use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::logging::names::TARGETS;
 use orderer_node::operations::{FixedLogSpec, prune, settings, status};
-use orderer_node::{dev, error_text, programs, recover};
+use orderer_node::{dev, error_text, programs, recover, verify};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -46,6 +46,14 @@ enum Command {
         config: PathBuf,
         #[command(flatten)]
         arguments: Box<recover::RecoverArgs>,
+    },
+    /// Read the ledgers, journals and checkpoints of a stopped node, and report damage. Changes nothing.
+    Verify {
+        /// The node's configuration file, in place of DIR.
+        #[arg(long, required_unless_present = "data_dir", conflicts_with = "data_dir")]
+        config: Option<PathBuf>,
+        #[command(flatten)]
+        arguments: verify::VerifyArgs,
     },
     /// Show the status of a running node or frontend.
     Status {
@@ -92,6 +100,10 @@ fn main() -> ExitCode {
         }
         Command::Node { config } => run_node(&config),
         Command::Recover { config, arguments } => run_recover(&config, *arguments),
+        Command::Verify { config, arguments } => verify::run(arguments, || {
+            let (config, _) = Config::load_with_extras(&config.unwrap_or_default())?;
+            Ok((config.data_dir, config.journal_dir))
+        }),
         Command::Status { socket, json } => run(show_status(socket, json)),
         Command::Settings(arguments) => run(settings(*arguments)),
         Command::HandOver { to, socket } => run(hand_over(to, socket)),

@@ -6,17 +6,23 @@
 //! is.
 
 mod dir;
+#[doc(hidden)]
+pub mod flipped_bit;
 mod format;
 mod mem;
+mod overlay;
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use self::dir::DirDisk;
 pub use self::format::{UnknownFormat, unknown_format};
 pub use self::mem::{MemDisk, Unsynced};
+#[doc(hidden)]
+pub use self::overlay::OverlayDisk;
 
 /// One flat directory of named files. Names never contain a slash.
 pub trait Disk: fmt::Debug + Send + Sync {
@@ -117,6 +123,10 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// # Errors
     /// The disk did not confirm.
     fn sync(&self) -> Result<(), DiskError>;
+
+    /// Advises that these bytes need not stay in memory.
+    #[doc(hidden)]
+    fn release(&self, _bytes: Range<u64>) {}
 }
 
 /// Rewrites and syncs the readable tail of a file, at least its last [`REWRITTEN_BYTES`], whatever became of earlier

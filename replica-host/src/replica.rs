@@ -117,7 +117,7 @@ pub struct ReplicaHandle<C> {
     pub disk: Arc<DiskMetrics>,
     /// The checkpoints on disk.
     pub checkpoints: Arc<CheckpointStore>,
-    /// Damage found while the journal or a checkpoint was read for another member.
+    /// Damage that the start has found in the journal or a checkpoint, or a read for another member.
     pub damage: Arc<DamageSeen>,
 }
 
@@ -170,7 +170,18 @@ async fn launch<A: Application>(
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
     let journal_options = JournalOptions { durability, format, ..JournalOptions::default() };
-    let recovery = Recovery { me, view: view.clone(), limits, dir, journal_dir, journal_options, form, make };
+    let damage = Arc::<DamageSeen>::default();
+    let recovery = Recovery {
+        me,
+        view: view.clone(),
+        limits,
+        dir,
+        journal_dir,
+        journal_options,
+        form,
+        damage: Arc::clone(&damage),
+        make,
+    };
     let Restored { replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
         recovery.run().await?;
 
@@ -192,7 +203,7 @@ async fn launch<A: Application>(
         protocol: Arc::default(),
         disk: disk_thread.metrics(),
         checkpoints: Arc::new(checkpoints),
-        damage: Arc::default(),
+        damage,
     };
     tokio::spawn(report_disk(disk_thread, faults.clone()));
 

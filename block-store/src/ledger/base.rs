@@ -157,7 +157,7 @@ pub(super) fn sweep(disk: &dyn Disk, dropped: &Range<u32>) -> Result<(), DiskErr
     disk.sync_names()
 }
 
-fn certificate_of(block: &StoredBlock) -> Result<Bytes, LedgerError> {
+pub(super) fn certificate_of(block: &StoredBlock) -> Result<Bytes, LedgerError> {
     let malformed = |error| LedgerError::Malformed { number: block.number, source: MalformedBlock::Metadata(error) };
     let slots = BlockMetadata::decode(block.metadata()).map_err(malformed)?.metadata;
     Ok(slots.into_iter().next().unwrap_or_default())

@@ -108,6 +108,25 @@ impl Files {
         self.head.number - self.lengths.len() as u32
     }
 
+    /// The number of the last segment, and its length.
+    pub fn tail(&self) -> (u32, u64) {
+        (self.head.number, self.tail_len)
+    }
+
+    /// The length of a segment that is not dropped.
+    pub fn len_of(&self, segment: u32) -> Option<u64> {
+        let at = segment.checked_sub(self.first_segment())? as usize;
+        self.lengths.get(at).copied().or((segment == self.head.number).then_some(self.tail_len))
+    }
+
+    /// Another file of so many bytes has taken the name of this full segment.
+    pub fn replace(&mut self, segment: u32, len: u64) {
+        let at = (segment - self.first_segment()) as usize;
+        self.lengths[at] = len;
+        self.full.retain(|full| full.head.number != segment);
+        self.opened.sub(self.open.remove(&segment).into_iter().count());
+    }
+
     /// Bytes of the segments that are not dropped.
     pub fn bytes(&self) -> u64 {
         self.lengths.iter().sum::<u64>() + self.tail_len

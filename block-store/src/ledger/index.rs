@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Tip;
-use super::segment::Position;
+use super::segment::{BASE_SEGMENT, Kind, Position};
 
 /// The positions of one block's records.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ impl Places {
     }
 }
 
-/// No record is empty.
+/// No record begins in the head of a file.
 const NOWHERE: Position = Position { segment: 0, offset: 0, len: 0 };
 
 const PAGE: usize = 1024;
@@ -90,7 +90,7 @@ impl Index {
 
     /// Keeps only these of the blocks up to `last`, which may be beyond the newest one.
     pub fn rebase(&mut self, last: Tip, kept: BTreeMap<u64, Entry>) {
-        debug_assert!(last.number >= self.first, "the caller checks the number");
+        debug_assert!(last.number + 1 >= self.first, "the caller checks the number");
         (self.first, self.kept) = (last.number + 1, kept);
         self.blocks.forget_below(self.first);
         self.certificates.forget_below(self.first);
@@ -120,6 +120,24 @@ impl Index {
             return self.kept.get(&number).copied();
         }
         Some(Entry { block: self.blocks.get(number)?, certificate: self.certificates.get(number) })
+    }
+
+    /// The records that belong in this segment, each block before its certificate.
+    pub fn records_in(&self, segment: u32) -> Vec<(Kind, u64, Position)> {
+        let end = if segment == BASE_SEGMENT { self.first } else { self.first_in(segment + 1) };
+        let mut records = Vec::new();
+        for number in self.kept().chain(self.first..end) {
+            let Some(Entry { block, certificate }) = self.find(number) else { continue };
+            let both = std::iter::once((Kind::Block, block)).chain(certificate.map(|it| (Kind::Certificate, it)));
+            records.extend(both.filter(|(_, it)| it.segment == segment).map(|(kind, it)| (kind, number, it)));
+        }
+        records
+    }
+
+    /// Gives a record of a block from the first on another position.
+    pub fn relocate(&mut self, kind: Kind, number: u64, place: Position) {
+        let places = if kind == Kind::Block { &mut self.blocks } else { &mut self.certificates };
+        places.set(number, place);
     }
 
     /// Takes the next block.

@@ -34,9 +34,8 @@ impl Ledger {
         let mut state = self.state();
         if tip.number < state.index.height() {
             drop(state);
-            let stored = self.read(tip.number)?.map(|stored| stored.header.hash());
-            // A state that is older than the first block is compared with the ledger once it has come that far.
-            return if stored.map_or(tip.number < self.first(), |stored| stored == tip.header_hash) {
+            // A state that ends in pruned or lost blocks is compared with the ledger once it has come beyond them.
+            return if self.header_hash(tip.number)?.is_none_or(|stored| stored == tip.header_hash) {
                 Ok(false)
             } else {
                 Err(LedgerError::Fork { number: tip.number })

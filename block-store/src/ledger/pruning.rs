@@ -13,6 +13,7 @@ use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 
 use super::base::{self, Base};
+use super::segment::BASE_SEGMENT;
 use super::{Ledger, LedgerError, StoredBlock, Tip, check_size};
 
 /// Why a ledger is not pruned.
@@ -101,23 +102,30 @@ impl Ledger {
             let block = block.map_err(|source| LedgerError::Malformed { number: self.height(), source })?;
             check_size(block.number, encoded.len())?;
             // Block 0 has no signatures, and its holder knows it byte for byte.
-            let own = if block.number == 0 { self.read(0)?.filter(|own| own.header == block.header) } else { None };
+            let own =
+                if block.number == 0 { self.read_if_intact(0)?.filter(|own| own.header == block.header) } else { None };
             given.insert(block.number, own.unwrap_or(block));
         }
         let first = given.last_key_value().and_then(|(last, _)| last.checked_add(1));
         self.rebase(first.ok_or(PruneError::Configurations(0))?, |number| Ok(given.get(&number).cloned()), statement)
     }
 
-    fn rebase(&self, first: u64, read: impl Fn(u64) -> Found, statement: &[u8]) -> Result<(), PruneError> {
+    /// Can every block be read that leads from this one to the configurations?
+    pub(super) fn leads_to_genesis(&self, last: u64) -> bool {
+        numbers_to_keep(last, |number| self.read(number)?.ok_or(LedgerError::NotStored { number, height: last }))
+            .is_ok()
+    }
+
+    pub(super) fn rebase(&self, first: u64, read: impl Fn(u64) -> Found, statement: &[u8]) -> Result<(), PruneError> {
         let mut swept = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
-        if first <= self.first() {
+        if first <= self.first() && self.first_after_repair() != Some(first) {
             return Err(PruneError::Already(self.first()));
         }
         let height = self.height();
         let read = |number| read(number)?.ok_or(LedgerError::NotStored { number, height });
         let numbers = numbers_to_keep(first - 1, read)?;
         let last = Tip { number: first - 1, header_hash: read(first - 1)?.header.hash() };
-        if first <= height && self.read(last.number)?.is_none_or(|own| own.header.hash() != last.header_hash) {
+        if first <= height && self.header_hash(last.number)? != Some(last.header_hash) {
             return Err(LedgerError::Fork { number: last.number }.into());
         }
         // The base must not be durable before the blocks that follow it.
@@ -142,6 +150,10 @@ impl Ledger {
         state.statement = Some(new.statement);
         self.first.store(first, Ordering::Release);
         self.cache().forget_below(first);
+        let mut flaws = self.flaws();
+        flaws.lost = flaws.lost.split_off(&first);
+        flaws.clear(|segment| segment < first_segment || segment == BASE_SEGMENT);
+        drop(flaws);
         if let Some(backlog) = &mut state.backlog {
             backlog.skip_to(first);
         }

@@ -27,7 +27,12 @@ impl Ledger {
                 if read.is_err() && self.first() != first {
                     return self.read(number);
                 }
-                read.inspect_err(|error| self.note_damage(number, error, &self.state()))
+                if !read.as_ref().is_err_and(LedgerError::is_damage) {
+                    return read;
+                }
+                // Whether this call corrects it or another one has, the second reading counts.
+                self.correct(number, &mut self.state());
+                self.read_from_files(number).inspect_err(|error| self.note_damage(number, error, &mut self.state()))
             }
         }
     }
@@ -56,6 +61,8 @@ impl Ledger {
             None => None,
         };
         let block = assemble(number, &encoded, slot0)?;
+        // A disk may fail to read a sector only for a while.
+        self.flaws().lost.remove(&number);
         // An uncertified block is not cached: it could replace the form that is being certified right now.
         if !block.certified {
             return Ok(Some(block));
@@ -70,7 +77,12 @@ impl Ledger {
 
     /// Accepts a block under a used number only if its header is the stored one, or that one is pruned.
     pub(super) fn accept_again(&self, block: &StoredBlock) -> Result<(), LedgerError> {
-        match self.read(block.number)? {
+        let stored = self.read(block.number);
+        if self.is_mending && stored.as_ref().is_err_and(LedgerError::is_damage) {
+            let is_other = self.header_hash(block.number)?.is_some_and(|hash| hash != block.header.hash());
+            return if is_other { Err(LedgerError::Fork { number: block.number }) } else { Ok(()) };
+        }
+        match stored? {
             Some(stored) if stored.header == block.header => Ok(()),
             None if block.number < self.first() => Ok(()),
             _ => Err(LedgerError::Fork { number: block.number }),
@@ -88,19 +100,20 @@ impl Ledger {
             return Ok(block);
         }
         let (file, path) = state.files.file(entry.block.segment)?;
-        let read = files::read_at(&*file, &path, entry.block);
+        let mut read = files::read_at(&*file, &path, entry.block);
+        if read.is_err() {
+            self.correct(number, state);
+            read = files::read_at(&*file, &path, entry.block);
+        }
         read.and_then(|record| assemble(number, &record.payload, None))
             .inspect(|block| self.cache().on_miss(block))
             .inspect_err(|error| self.note_damage(number, error, state))
     }
 
-    fn note_damage(&self, number: u64, error: &LedgerError, state: &State) {
+    fn note_damage(&self, number: u64, error: &LedgerError, state: &mut State) {
         if error.is_damage() {
             self.damage.get_or_init(|| format!("block {number} cannot be read: {error}"));
-            let entry = state.index.find(number);
-            state
-                .files
-                .forget_summaries(entry.iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)));
+            self.note_loss(number, error, state);
         }
     }
 }

@@ -17,18 +17,17 @@ use super::base::{self, Base};
 use super::block::decode_header;
 use super::files::{Files, Tail, explain};
 use super::index::Index;
+use super::repair::front;
 use super::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position, Record};
 use super::summary::{self, Summary};
-use super::{LedgerError, Tip, damage};
+use super::{LedgerError, Tip};
 
-/// Reads the ledger on this disk, which may be empty; errors name `dir` as its location. Also returns the statement of
-/// a pruned ledger.
-pub(super) fn recover(
-    disk: Arc<dyn Disk>,
-    dir: &Path,
-    segment_bytes: u64,
-) -> Result<(Files, Index, Option<Bytes>), LedgerError> {
-    damage::finish(&*disk)?;
+/// The files of a ledger, its index, and its statement if it is pruned.
+pub(super) type Recovered = (Files, Index, Option<Bytes>);
+
+/// Reads the ledger on this disk, which may be empty; errors name `dir` as its location.
+pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<Recovered, LedgerError> {
+    front::finish(&*disk)?;
     let mut index = Index::default();
     let (first, base, statement) = match Base::load(&*disk, dir)? {
         None => (0, None, None),
@@ -70,7 +69,7 @@ fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
     Ok(len)
 }
 
-fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<Tail, LedgerError> {
+pub(super) fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<Tail, LedgerError> {
     let path = dir.join(segment::segment_name(number));
     let file = disk.open(&segment::segment_name(number))?;
     let len = file.len()?;
@@ -103,7 +102,7 @@ fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> 
 }
 
 /// True if a crash interrupted the segment's creation. Its head is made durable before any record is written.
-fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
+pub(super) fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
     let mut head = [0; HEAD_BYTES];
     if len == HEAD_BYTES as u64 {
         file.read_at(0, &mut head)?;
@@ -207,7 +206,7 @@ fn read_head(file: &dyn DiskFile, path: &Path, number: u32) -> Result<Head, Ledg
     }
 }
 
-fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, LedgerError> {
+pub(super) fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, LedgerError> {
     let path = || dir.join(segment::segment_name(number));
     let head = Head::new(number).map_err(|source| LedgerError::Io { path: path(), source })?;
     let file = segment::create_segment(disk, &head)?;

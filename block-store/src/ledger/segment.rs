@@ -10,6 +10,7 @@
 //! A ledger may have segments of both versions. Version 3 is a head alone, in place of a segment 0 that was pruned.
 
 use std::io::{self, BufReader, Read};
+use std::ops::Range;
 use std::sync::Arc;
 
 use aws_lc_rs::rand;
@@ -117,6 +118,17 @@ pub(super) struct Position {
     pub len: u32,
 }
 
+impl Position {
+    /// Stands for a record that belongs in this segment, and is not in it.
+    pub const fn lost(segment: u32) -> Self {
+        Self { segment, offset: HEAD_BYTES as u32, len: 0 }
+    }
+
+    pub fn range(self) -> Range<u64> {
+        self.offset.into()..u64::from(self.offset) + u64::from(self.len)
+    }
+}
+
 /// Writes a record and gives its length. `tag` is a [`Kind`] or [`PACKED_BLOCK`].
 pub(super) fn write_record(
     file: &dyn DiskFile,
@@ -152,6 +164,9 @@ pub(super) fn read_tag(file: &dyn DiskFile, offset: u64) -> Result<u8, DiskError
 
 /// Reads the record of `len` bytes at `offset`, which the index says is there.
 pub(super) fn read_record(file: &dyn DiskFile, offset: u64, len: usize) -> Result<Record, BadRecord> {
+    if len < RECORD_OVERHEAD_BYTES {
+        return Err(BadRecord::Invalid("its record is lost"));
+    }
     let mut bytes = BytesMut::zeroed(len);
     file.read_at(offset, &mut bytes).map_err(|error| BadRecord::Io(error.source))?;
     let mut bytes = bytes.freeze();
@@ -160,6 +175,31 @@ pub(super) fn read_record(file: &dyn DiskFile, offset: u64, len: usize) -> Resul
         return Err(BadRecord::Invalid("its length has changed"));
     }
     decode_content(bytes, checksum)
+}
+
+/// The record at the start of these bytes, and its whole length.
+pub(super) fn parse(bytes: &[u8]) -> Result<(Record, usize), BadRecord> {
+    let len = declared_len(bytes).ok_or(BadRecord::Invalid("its length is impossible"))?;
+    let content = Bytes::copy_from_slice(&bytes[LENGTH_AND_CHECKSUM_BYTES..len]);
+    Ok((decode_content(content, (&bytes[4..]).get_u32())?, len))
+}
+
+/// The whole length that the record at the start of these bytes claims, if they can hold it.
+pub(super) fn declared_len(bytes: &[u8]) -> Option<usize> {
+    let len = LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(*bytes.first_chunk()?) as usize;
+    (RECORD_OVERHEAD_BYTES..=bytes.len().min(LEDGER_RECORD_BYTES_MAX + RECORD_OVERHEAD_BYTES))
+        .contains(&len)
+        .then_some(len)
+}
+
+/// The same if kind and number are possible too, which few places in a block pass.
+pub(super) fn plausible_len(bytes: &[u8]) -> Option<usize> {
+    declared_len(bytes).filter(|_| matches!(bytes[LENGTH_AND_CHECKSUM_BYTES..], [1..=PACKED_BLOCK, 0, 0, ..]))
+}
+
+/// Does the record at the start of these bytes hold a packed block?
+pub(super) fn is_packed(record: &[u8]) -> bool {
+    record.get(LENGTH_AND_CHECKSUM_BYTES) == Some(&PACKED_BLOCK)
 }
 
 /// Reads the records of a file one after the other.
@@ -183,7 +223,7 @@ impl<R: Read> Scanner<R> {
 
     /// The next record and its whole length, or `None` at the end of the file. After an error the scan is over.
     pub fn next(&mut self) -> Result<Option<(Record, usize)>, BadRecord> {
-        let left = self.end - self.offset;
+        let left = self.end.saturating_sub(self.offset);
         if left == 0 {
             return Ok(None);
         }
@@ -211,10 +251,15 @@ impl<R: Read> Scanner<R> {
 
 /// Reads the records of a segment file of so many bytes.
 pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
-    let input = Input { file, offset: HEAD_BYTES as u64, end: len };
+    scanner_from(file, HEAD_BYTES as u64, len)
+}
+
+/// The same from the record at this offset on.
+pub(super) fn scanner_from(file: Arc<dyn DiskFile>, offset: u64, len: u64) -> Scanner<impl Read> {
+    let input = Input { file, offset, end: len };
     // Most ledgers of a node with many channels are small, and a buffer is cleared before its first use.
     let buffer = READ_BYTES.min(len as usize);
-    Scanner::new(BufReader::with_capacity(buffer, input), len)
+    Scanner { offset, ..Scanner::new(BufReader::with_capacity(buffer, input), len) }
 }
 
 /// A file from some offset on.
@@ -326,7 +371,7 @@ const PLAIN_VERSION: u32 = 1;
 pub(super) const SALT_BYTES: usize = 16;
 /// Magic, version, number, salt, checksum.
 pub(super) const HEAD_BYTES: usize = 8 + 4 + 4 + SALT_BYTES + 4;
-const LENGTH_AND_CHECKSUM_BYTES: usize = 8;
+pub(super) const LENGTH_AND_CHECKSUM_BYTES: usize = 8;
 /// Kind and number.
 const CONTENT_HEAD_BYTES: usize = 9;
 /// What a record takes beside its payload.

@@ -3,6 +3,7 @@
 
 mod chain;
 mod pruning;
+mod repair;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

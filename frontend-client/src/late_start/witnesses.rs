@@ -33,7 +33,8 @@ impl Witnesses {
     }
 
     /// Is a correct orderer behind one of these distinct addresses?
-    pub(super) fn include_correct<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> bool {
+    #[doc(hidden)]
+    pub fn include_correct<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> bool {
         let (mut counted, mut owners) = (Voters::NONE, BTreeSet::new());
         let consenters = || self.view.replicas().zip(&self.consenters);
         let listed = |address| self.addresses.iter().find(|(listed, _)| listed == address);

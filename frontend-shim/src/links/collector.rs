@@ -136,7 +136,7 @@ impl Collector {
             match self.step().await {
                 Ok(Step::Advanced) => self.inbox.extend_credit(),
                 Ok(Step::Wait) => self.wait(&mut heights).await,
-                Err(CollectorError::Ledger(error @ LedgerError::Io { .. })) => {
+                Err(CollectorError::Ledger(error @ (LedgerError::Io { .. } | LedgerError::Damaged { .. }))) => {
                     tracing::error!("channel {}: {error}; trying again", self.channel.id());
                     tokio::time::sleep(LEDGER_RETRY_AFTER).await;
                 }

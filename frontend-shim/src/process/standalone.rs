@@ -7,7 +7,9 @@ use std::os::unix::net::UnixStream as BlockingUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use block_store::ledger::{Damage, Ledger, LedgerError};
+use block_store::consenter_history::consenter_spans;
+use block_store::ledger::{Ledger, LedgerError, Scrub};
+use block_store::limits::SCRUB_BYTES_PER_SECOND;
 use fabric_proto::ChannelId;
 use replica_host::stages::{self, StageReport};
 use replica_host::tls::{ALPN_GRPC, ClientAuth, TlsError, TrustedClients, server_config};
@@ -27,6 +29,7 @@ use crate::links::frontend::FrontendHandle;
 use crate::links::router::Router;
 use crate::process::config::{ChannelSettings, ListenerSettings, Settings};
 use crate::process::group_frontends::{GroupFrontends, ServeError};
+use crate::process::repair::{REMEDY, repair};
 use crate::process::status::{self, Counters, StatusReport, TokenReport};
 use crate::release::{Stamp, is_unknown_format};
 
@@ -106,18 +109,26 @@ impl Standalone {
             false => error,
         };
         let (channels, extras) = Channels::with_extras(&extras)?;
-        let mut served = Vec::new();
+        let (mut served, mut left_out) = (Vec::new(), Vec::new());
+        let (identity, addresses, of_groups) = (settings.identity, settings.addresses, settings.ordering);
+        let frontends_for = |channels, router| {
+            GroupFrontends::new(channels, identity.clone(), addresses.clone(), of_groups.clone(), router)
+        };
         for (id, channel) in settings.channels {
             let ledger = ledger(&settings.data_dir, &id, &channel).map_err(advise)?;
-            served.push(channels.add(channel.config, Arc::new(ledger))?);
+            repair(&id, &ledger, |channels| frontends_for(channels, Arc::new(Router::new()))).await;
+            match fatal_damage(&ledger) {
+                None => served.push(channels.add(channel.config, Arc::new(ledger))?),
+                Some(damage) => left_out.push(format!("channel {id} is not served: {damage}")),
+            }
         }
+        left_out.iter().for_each(|complaint| tracing::error!("{complaint}"));
         stamp.renew();
         let listeners = listen(settings.listeners, &channels).await?;
         let status_listener = settings.status_socket.as_deref().map(bind_unix).transpose()?;
 
         let router = Arc::new(Router::new());
-        let (identity, addresses, of_groups) = (settings.identity, settings.addresses, settings.ordering);
-        let frontends = GroupFrontends::new(channels.clone(), identity, addresses, of_groups, Arc::clone(&router));
+        let frontends = frontends_for(channels.clone(), Arc::clone(&router));
         for channel in &served {
             let failed = |source| StandaloneError::Serve { channel: channel.id().clone(), source };
             frontends.serve(channel).map_err(failed)?;
@@ -145,8 +156,11 @@ impl Standalone {
         for listener in listeners {
             running.serve(listener, service.clone())?;
         }
+        let ledgers: Vec<_> = served.iter().map(|channel| Arc::clone(channel.ledger())).collect();
+        let scrubbing = Scrub::run(move || ledgers.clone(), SCRUB_BYTES_PER_SECOND);
+        running.tasks.spawn(running.stop.clone().run_until_cancelled_owned(scrubbing));
         if let Some(listener) = status_listener {
-            running.serve_status(listener, channels, counters);
+            running.serve_status(listener, channels, counters, left_out);
         }
         Ok(running)
     }
@@ -201,10 +215,11 @@ impl Standalone {
         Ok(())
     }
 
-    fn serve_status(&self, listener: UnixListener, channels: Channels, counters: Arc<Counters>) {
+    fn serve_status(&self, listener: UnixListener, channels: Channels, counters: Arc<Counters>, left_out: Vec<String>) {
         let (frontends, key) = (self.frontends.clone(), self.key.clone());
         let report = move || {
             let mut report = report(&channels, &counters, &frontends.list());
+            report.complaints.extend_from_slice(&left_out);
             if let Some(token) = key.as_deref().and_then(SigningKey::token) {
                 TokenReport::add_to(&mut report, token);
             }
@@ -261,26 +276,24 @@ fn required(authorities: Vec<CertificateDer<'static>>, channels: &Channels) -> R
 
 fn ledger(data_dir: &Path, id: &ChannelId, channel: &ChannelSettings) -> Result<Ledger, StandaloneError> {
     let failed = |source| StandaloneError::Ledger { channel: id.clone(), source };
-    let open = || open_ledger(&data_dir.join("channels").join(id.as_str()), id).map_err(failed);
+    let ledger = Ledger::open_mending(&data_dir.join("channels").join(id.as_str())).map_err(failed)?;
     // Accepted again if it is the same block; a fork otherwise.
-    let begin = |ledger: &Ledger| ledger.append(0, channel.genesis.clone());
-    let mut ledger = open()?;
-    if begin(&ledger).is_err() && ledger.damage().is_some() {
-        // The damage is in a segment that the start did not read. Opening again reads it.
-        drop(ledger);
-        ledger = open()?;
+    ledger.append(0, channel.genesis.clone()).map_err(failed)?;
+    if ledger.lost().first().is_some_and(|run| run.start == 0) {
+        ledger.mend(std::slice::from_ref(&channel.genesis)).map_err(failed)?;
     }
-    begin(&ledger).map_err(failed)?;
     Ok(ledger)
 }
 
-fn open_ledger(dir: &Path, id: &ChannelId) -> Result<Ledger, LedgerError> {
-    let (ledger, damage) = Ledger::open_front(dir)?;
-    if let Some(Damage { found, set_aside }) = damage {
-        let (damage, height) = (found.to_string(), ledger.height());
-        tracing::error!(channel = %id, damage, height, "the ledger is damaged; it keeps the blocks before the damage, and the later ones come from the nodes again. The damaged files were set aside, under names that begin with {set_aside}");
-    }
-    Ok(ledger)
+/// The damage of a ledger, if no block can be collected without what it has hit.
+fn fatal_damage(ledger: &Ledger) -> Option<String> {
+    let mut newest = ledger.certified_height().saturating_sub(1)..ledger.height();
+    let is_usable = consenter_spans(ledger).is_ok() && newest.all(|number| ledger.read(number).is_ok());
+    ledger.damage_report().damage.filter(|_| !is_usable).map(with_remedy)
+}
+
+fn with_remedy(damage: String) -> String {
+    if damage.contains(REMEDY) { damage } else { format!("{damage}; {REMEDY}") }
 }
 
 fn report(channels: &Channels, counters: &Counters, frontends: &[FrontendHandle]) -> StatusReport {
@@ -290,6 +303,10 @@ fn report(channels: &Channels, counters: &Counters, frontends: &[FrontendHandle]
         if let Some(reason) = &channel.stopped {
             report.complaints.push(format!("channel {}: no more blocks are collected: {reason}", channel.channel));
         }
+    }
+    for channel in &report.channels {
+        let damage = channel.damage.clone().map(with_remedy);
+        report.complaints.extend(damage.map(|damage| format!("channel {}: {damage}", channel.id)));
     }
     let frontends = serde_json::to_value(frontends).unwrap_or_default();
     report.sections.insert("frontends".to_owned(), frontends);

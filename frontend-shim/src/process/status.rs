@@ -90,7 +90,7 @@ impl StatusReport {
                 certified_height: heights.certified,
                 tip: channel.ledger().tip().map(|tip| hex::encode(tip.header_hash)),
                 config_sequence: channel.config().sequence(),
-                damage: channel.ledger().damage().map(str::to_owned),
+                damage: channel.ledger().damage_report().damage,
             }
         });
         Self {

@@ -1,5 +1,6 @@
 //! Injected faults of disks or nodes.
 
+mod damage;
 mod disaster;
 mod disks;
 pub mod lies;

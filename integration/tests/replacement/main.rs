@@ -105,27 +105,6 @@ async fn probes_and_metrics_tell_how_a_running_node_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_ledger_keeps_what_is_whole_and_the_rest_comes_from_the_others() {
-    let mut orderers = Orderers::start(false).await;
-    let genesis = orderers.genesis.clone();
-    for id in 1..=4 {
-        assert_eq!(join(orderers.admin(id), &genesis).await.status, 201);
-    }
-    let mut sent = orderers.order(1, 60).await;
-    orderers.check_chain(&sent).await;
-    orderers.stop(2, Signal::SIGTERM).await;
-    orderers.damage_ledger(2);
-    sent.extend(orderers.order(3, 20).await);
-
-    orderers.start_again(2).await;
-    sent.extend(orderers.order(2, 20).await);
-    orderers.check_chain(&sent).await;
-    let log = orderers.said(2);
-    assert!(log.contains("the ledger is damaged; it keeps the blocks before the damage"), "{log}");
-    assert!(orderers.data(2).join(format!("ledger/{CHANNEL}/damaged-0-blocks-000000.seg")).exists());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_join_that_fails_leaves_the_blocks_that_were_here_before_it() {
     let mut orderers = Orderers::start(false).await;
     let genesis = orderers.genesis.clone();

@@ -13,7 +13,7 @@ use frontend_shim::extras::Extras;
 use mimalloc::MiMalloc;
 use orderer_node::config::orderer_yaml::{self, Environment};
 use orderer_node::operations::{logging, version};
-use orderer_node::{error_text, programs, recover};
+use orderer_node::{error_text, programs, recover, verify};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -36,6 +36,8 @@ enum Command {
     Version,
     /// Bring channels back after their group has lost too many disks. The node must be stopped.
     Recover(Box<recover::RecoverArgs>),
+    /// Read the ledgers, journals and checkpoints of the stopped node, and report damage. Changes nothing.
+    Verify(verify::VerifyArgs),
 }
 
 fn main() -> ExitCode {
@@ -45,6 +47,9 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Start => start(),
+        Command::Verify(arguments) => {
+            verify::run(arguments, || load().map(|(loaded, _)| (loaded.config.data_dir, loaded.config.journal_dir)))
+        }
         Command::Recover(arguments) => {
             load().and_then(|(loaded, extras)| recover::run(loaded.config, &extras, *arguments))
         }

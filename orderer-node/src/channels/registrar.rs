@@ -58,7 +58,7 @@ use self::follower::{Follower, Progress};
 use self::hosting::Arrival;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys};
-use self::ledgers::FolderLocks;
+use self::ledgers::{FolderLocks, OpenLedgers};
 use self::sources::Puller;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
@@ -99,6 +99,7 @@ struct Inner {
     /// Serialises changes of what is joined.
     change: tokio::sync::Mutex<()>,
     folders: FolderLocks,
+    open_ledgers: OpenLedgers,
 }
 
 /// What a channel is here.
@@ -172,6 +173,7 @@ impl Registrar {
             took_over_in: OnceLock::new(),
             change: tokio::sync::Mutex::default(),
             folders: FolderLocks::default(),
+            open_ledgers: OpenLedgers::default(),
         }));
         let inner = Arc::downgrade(&registrar.0);
         registrar.0.channels.set_expected(move |name| {
@@ -183,7 +185,7 @@ impl Registrar {
         let joins = taking_over.await.context("taking over chains")??;
         registrar.0.take_up(joins.joined).await?;
         tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
-        tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life.ledger_bytes_max));
+        tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life));
         Ok(registrar)
     }
 
@@ -303,7 +305,7 @@ impl Inner {
 
     /// Enters a channel whose join block is stored. Each `attempt` to follow it begins with another source.
     async fn enter(self: &Arc<Self>, join: JoinBlock, attempt: usize) -> anyhow::Result<()> {
-        let ledger = Arc::new(self.open_ledger(join.config.channel_id())?);
+        let ledger = self.open_ledger(join.config.channel_id())?;
         let prepared = self.prepare(join, attempt, ledger)?;
         self.go_on(prepared, Arrival::Here, None).await
     }
@@ -365,6 +367,7 @@ impl Inner {
         let entry = self.entries().remove(id);
         self.leave(id, entry).await;
         if had_ledger {
+            self.close_ledger(id);
             return Ok(self.store.forget(id)?);
         }
         self.store.begin_removal(id)?;

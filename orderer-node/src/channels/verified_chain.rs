@@ -23,6 +23,8 @@ pub(crate) struct VerifiedChain {
 
 #[derive(Debug)]
 struct Rules {
+    /// The number of the config block.
+    number: u64,
     config: ChannelConfig,
     verifier: BlockVerifier,
 }
@@ -50,9 +52,10 @@ impl VerifiedChain {
             Ok(Block::decode(stored.encoded())?)
         };
         let block = read(newest)?;
-        let config = ChannelConfig::from_block(&read(last_config_index(&block)?)?)?;
+        let number = last_config_index(&block)?;
+        let config = ChannelConfig::from_block(&read(number)?)?;
         let previous_hash = block.header.as_ref().map(BlockHeader::hash);
-        Ok(Self { next, previous_hash, rules: Some(Rules::new(config)) })
+        Ok(Self { next, previous_hash, rules: Some(Rules::new(number, config)) })
     }
 
     /// The number of the next block.
@@ -68,6 +71,11 @@ impl VerifiedChain {
     /// The configuration in force. None before block 0.
     pub(crate) fn config(&self) -> Option<&ChannelConfig> {
         self.rules.as_ref().map(|rules| &rules.config)
+    }
+
+    /// The number of the block with that configuration.
+    pub(crate) fn config_block(&self) -> u64 {
+        self.rules.as_ref().map_or(0, |rules| rules.number)
     }
 
     /// Verifies the next block. Block 0 has no signatures, so the caller must know that it is the right one.
@@ -125,7 +133,7 @@ impl VerifiedChain {
         self.next = block.number + 1;
         self.previous_hash = Some(block.hash);
         if let Some(config) = block.config {
-            self.rules = Some(Rules::new(config));
+            self.rules = Some(Rules::new(block.number, config));
         }
     }
 }
@@ -157,8 +165,8 @@ impl VerifiedBlock {
 }
 
 impl Rules {
-    fn new(config: ChannelConfig) -> Self {
-        Self { verifier: BlockVerifier::new(&config), config }
+    fn new(number: u64, config: ChannelConfig) -> Self {
+        Self { number, verifier: BlockVerifier::new(&config), config }
     }
 
     fn keep_good_signatures(&self, block: &mut Block) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use block_store::limits::SCRUB_BYTES_PER_SECOND;
 use blockcutter::Level;
 
 /// One node's settings for the life cycle of its groups.
@@ -14,11 +15,18 @@ pub struct GroupLife {
     pub rest_time: Duration,
     /// The size above which the ledger of a channel is pruned.
     pub ledger_bytes_max: Option<u64>,
+    /// The pace at which all ledgers are read to find damage; 0 for not at all.
+    pub(crate) scrub_bytes_per_second: u64,
 }
 
 impl Default for GroupLife {
     fn default() -> Self {
-        Self { level: Level::FIRST, rest_time: Duration::from_secs(300), ledger_bytes_max: None }
+        Self {
+            level: Level::FIRST,
+            rest_time: Duration::from_secs(300),
+            ledger_bytes_max: None,
+            scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
+        }
     }
 }
 
@@ -35,7 +43,12 @@ impl GroupLife {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
     }
 
-    /// The same of the bound on ledgers, which is written in MiB. 0 stands for none.
+    /// The pace of the scrub, which is written in MiB.
+    pub(crate) fn scrub_bytes_per_second(written: Option<u32>) -> u64 {
+        written.map_or(SCRUB_BYTES_PER_SECOND, |mib| u64::from(mib) << 20)
+    }
+
+    /// The bound on ledgers or what is wrong with it. It is written in MiB. 0 stands for none.
     pub(crate) fn ledger_bytes_max(written: Option<u32>) -> Result<Option<u64>, &'static str> {
         match written {
             None | Some(0) => Ok(None),

@@ -197,8 +197,7 @@ impl Application {
         if opened == channel.opened_at {
             return Ok(());
         }
-        let stored = channel.ledger.read(opened.number)?;
-        let is_ours = stored.is_none_or(|stored| stored.header.hash() == opened.header_hash);
+        let is_ours = channel.ledger.header_hash(opened.number)?.is_none_or(|hash| hash == opened.header_hash);
         if opened.number > channel.opened_at.number && is_ours {
             return Ok(());
         }
@@ -411,9 +410,8 @@ impl Application {
         self.counts.envelopes += block.data.len() as u64;
         let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
         if block.header.number < channel.ledger.height() {
-            let stored = channel.ledger.read_unless_pruned(block.header.number)?;
-            // A pruned block is compared through the hash in the next one that is kept.
-            if stored.is_some_and(|stored| stored.header != block.header) {
+            // A block that is pruned or lost is compared through the hash in the next one that is here.
+            if channel.ledger.header_hash(block.header.number)?.is_some_and(|hash| hash != block.header.hash()) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
             }

@@ -8,7 +8,7 @@ use block_store::group::OrderingGroup;
 use blockcutter::{Level, Ordering, Verification};
 use bytes::Bytes;
 use frontend_shim::identity::signing::SigningIdentity;
-use mod_smart::{Limits, ReplicaId, View};
+use mod_smart::{Limits, ReplicaId};
 use replica_host::disk::DirDisk;
 use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
@@ -144,7 +144,9 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
         let application = application.reporting_to(Arc::clone(&dispatch)).timing_into(cut_times.clone());
-        check_ledgers(&application, &view)?;
+        if view.n() == 1 {
+            leave_short_ledgers(&application);
+        }
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
         Ok(OrderingService { application, me, mesh, keyring, opening_votes: OpeningVotes::new(), counts })
@@ -185,17 +187,27 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     if group.has_marks() { Ordering::new(view) } else { Ordering::without_marks(view) }
 }
 
-fn check_ledgers(application: &Application, view: &View) -> anyhow::Result<()> {
+/// Fails each channel whose ledger ends before the state, in a group with nobody to fetch blocks from.
+fn leave_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
-        let ledger = &channel.ledger;
-        anyhow::ensure!(
-            ledger.height() >= height || view.n() > 1,
-            "a ledger holds {} blocks, but the newest checkpoint was taken after {height}: blocks were lost or removed, and there is no other node to fetch them from",
-            ledger.height()
-        );
+        let (id, held) = (channel.served.id(), channel.ledger.height());
+        if held < height {
+            let why = format!(
+                "its ledger holds {held} blocks, this node has ordered {height}, and there is no other node to fetch \
+                 them from; {LOST_END_REMEDY}"
+            );
+            tracing::error!(channel = %id, "the channel cannot be taken up: {why}");
+            channel.ledger.note_shortfall(why);
+            channel.open.send_replace(false);
+            channel.is_refused.send_replace(true);
+            application.leave(id);
+        }
     }
-    Ok(())
 }
+
+/// What to do when the only consenter of a channel has lost its newest blocks.
+pub(crate) const LOST_END_REMEDY: &str = "restore the ledger from a backup that has them, or recover the channel from a \
+                                          peer (docs/disaster-recovery.md)";
 
 /// The folder of the frontends' credentials, within that of a group.
 pub(crate) const FRONTENDS: &str = "frontends";

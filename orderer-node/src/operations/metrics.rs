@@ -7,6 +7,7 @@
 mod calls;
 mod channels;
 mod cluster;
+mod damage;
 mod etcdraft;
 pub(super) mod families;
 mod frontend;
@@ -31,6 +32,7 @@ pub(super) fn families(snapshot: &Snapshot) -> Families {
     let mut families = Families::default();
     surroundings::render(&mut families, snapshot);
     channels::render(&mut families, snapshot);
+    damage::render(&mut families, snapshot);
     let ordered = ordered::channels(snapshot);
     etcdraft::render(&mut families, &ordered);
     smartbft::render(&mut families, &ordered);

@@ -6,6 +6,7 @@
 //! The client side of the report is `frontend_shim`'s, the sections about ordering, mesh, journal and listeners are
 //! added here.
 
+mod damage;
 mod journal;
 mod levels;
 mod node_report;
@@ -21,6 +22,7 @@ use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
 
+pub(crate) use self::damage::DiskDamage;
 pub use self::journal::JournalReport;
 use self::levels::LevelReport;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
@@ -65,6 +67,10 @@ impl NodeStatus {
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
             section(&mut client_side.sections, "pruned", &pruned);
+        }
+        let damage = DiskDamage::all_of(&self.registrar);
+        if !damage.is_empty() {
+            section(&mut client_side.sections, DiskDamage::SECTION, &damage);
         }
         let round_trips: Vec<_> = working.iter().filter_map(|group| RoundTripReport::of(group)).collect();
         section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,10 +35,7 @@ impl DirDisk {
         let lock =
             OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fault("open", &path))?;
         lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => fault("lock", &path)(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "another process holds this directory",
-            )),
+            TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
         })?;
         Ok(Self { root, folder, _lock: Some(lock) })
@@ -56,6 +54,21 @@ impl DirDisk {
         }
         let folder = File::open(&root).map_err(fault("open", &root))?;
         Ok(Self { root, folder, _lock: None })
+    }
+
+    /// Opens a directory that exists, without writing to it. It keeps writers out, and only [`Self::read`] may be used.
+    pub(super) fn open_to_read(root: &Path) -> Result<Self, DiskError> {
+        let (folder, path) = (File::open(root).map_err(fault("open", root))?, root.join(LOCK_NAME));
+        let lock = File::open(&path).ok();
+        if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
+            return Err(busy(&path));
+        }
+        Ok(Self { root: root.to_owned(), folder, _lock: lock })
+    }
+
+    /// Opens a file without the right to change it.
+    pub(super) fn read(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
+        self.open_with(name, OpenOptions::new().read(true))
     }
 
     /// Where the files are.
@@ -127,9 +140,7 @@ impl DirFile {
         let end = len.saturating_sub(CACHED_TAIL_BYTES) / UNCACHED_STEP_BYTES * UNCACHED_STEP_BYTES;
         let start = self.uncached.fetch_max(end, Ordering::Relaxed);
         if start < end {
-            // Only advice: the data is safe whether or not it is taken.
-            let _ =
-                posix_fadvise(&self.file, start as i64, (end - start) as i64, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+            self.release(start..end);
         }
     }
 }
@@ -175,10 +186,20 @@ impl DiskFile for DirFile {
         self.uncache();
         Ok(())
     }
+
+    fn release(&self, bytes: Range<u64>) {
+        let (start, len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
+        // Only advice: the data is safe whether or not it is taken.
+        let _ = posix_fadvise(&self.file, start, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    }
 }
 
 fn sync_directory(path: &Path) -> Result<(), DiskError> {
     File::open(path).and_then(|directory| directory.sync_all()).map_err(fault("sync", path))
+}
+
+fn busy(lock: &Path) -> DiskError {
+    fault("lock", lock)(io::Error::new(io::ErrorKind::ResourceBusy, "another process holds this directory"))
 }
 
 fn fault(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DiskError {

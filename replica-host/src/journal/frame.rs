@@ -88,7 +88,7 @@ impl Stamp {
         payload.len() == head.length as usize && self.checksum(offset, head, payload) == head.checksum
     }
 
-    fn checksum(self, offset: u32, head: Head, payload: &[u8]) -> u32 {
+    pub(super) fn checksum(self, offset: u32, head: Head, payload: &[u8]) -> u32 {
         let fields = [offset, head.length, head.previous, head.synced].map(u32::to_be_bytes);
         crc32c::crc32c_append(crc32c::crc32c_append(self.seed, fields.as_flattened()), payload)
     }

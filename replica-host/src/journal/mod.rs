@@ -21,6 +21,7 @@
 //! loss of power.
 
 mod bodies;
+mod correction;
 mod entry;
 mod error;
 mod frame;
@@ -49,6 +50,7 @@ use reader::Shared;
 use segment::Segment;
 use survey::{End, Survey, make_durable};
 
+pub(crate) use correction::set_bits_back;
 pub use error::JournalError;
 pub use reader::{JournalReader, Truncator};
 pub use replay::Replay;

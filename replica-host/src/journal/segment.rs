@@ -130,8 +130,7 @@ impl Segment {
         if field(44) != number {
             return Err(damaged("it is another segment under a wrong name"));
         }
-        let stamp = Stamp { mark: field(48).to_be_bytes(), seed };
-        Ok(Self { number, stamp, chain: field(52), file, format, unpacker: Mutex::default() })
+        Ok(Self { number, stamp: stamp_of(&head), chain: field(52), file, format, unpacker: Mutex::default() })
     }
 
     /// Reads one record whose position is known.
@@ -208,6 +207,12 @@ pub(crate) fn numbers(disk: &dyn Disk) -> Result<Vec<u32>, DiskError> {
     let mut numbers: Vec<u32> = disk.list()?.iter().filter_map(|file| parse(file)).collect();
     numbers.sort_unstable();
     Ok(numbers)
+}
+
+/// The stamp in the head of a segment.
+pub(super) fn stamp_of(head: &[u8; SEGMENT_HEAD_BYTES]) -> Stamp {
+    let field = |at: usize| [head[at], head[at + 1], head[at + 2], head[at + 3]];
+    Stamp { mark: field(48), seed: u32::from_be_bytes(field(SEGMENT_HEAD_BYTES - 4)) }
 }
 
 /// The numbers of the segments of a journal that begins with segment `first`, without a gap. None if there is none.

@@ -143,7 +143,7 @@ fn incident(name: &str) -> Option<u32> {
     name.strip_prefix("damaged-")?.split_once('-')?.0.parse().ok()
 }
 
-const START_NAME: &str = "journal.start";
+pub(super) const START_NAME: &str = "journal.start";
 const TEMPORARY_NAME: &str = "journal.start.new";
 const MAGIC: &[u8; 8] = b"bftjrns\n";
 const VERSION: u32 = 1;

@@ -17,10 +17,11 @@ use mod_smart::{Action, Limits, Recovered, Replica, ReplicaId, View};
 
 use super::checkpointing::PendingCheckpoint;
 use super::past::{self, Unusable, instance_of};
+use super::serving::DamageSeen;
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
-use crate::journal::{Journal, JournalOptions, Replay};
+use crate::journal::{self, Journal, JournalOptions, Replay};
 use crate::replica::own_votes::LostVotesMarker;
 
 /// The inputs of a recovery.
@@ -33,6 +34,8 @@ pub(super) struct Recovery<M> {
     pub(super) journal_dir: PathBuf,
     pub(super) journal_options: JournalOptions,
     pub(super) form: Form,
+    /// Takes the damage that is found.
+    pub(super) damage: Arc<DamageSeen>,
     /// Makes the application from the pieces of a snapshot, or in its initial state.
     pub(super) make: M,
 }
@@ -87,9 +90,16 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
         for damaged in &opened.damaged {
             let (file, reason) = (&damaged.file, &damaged.reason);
             tracing::error!(file, reason, "a file of a checkpoint is damaged and is not used");
+            self.damage.note_checkpoint(&format!("{file}: {reason}"), instance_of(opened.newest.as_ref()));
         }
         let newest = opened.newest;
         let disk = disk(&self.journal_dir)?;
+        if self.view.n() == 1 {
+            for correction in journal::set_bits_back(&*disk)? {
+                tracing::warn!(dir = %self.journal_dir.display(), "{correction}; check the disk");
+                self.damage.count(&correction);
+            }
+        }
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.is_noted() {
             let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
@@ -136,7 +146,9 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
     ) -> anyhow::Result<Restored<A>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
         match unusable {
-            Unusable::Damaged(_) => {}
+            // An old copy is no fault of the disk.
+            _ if *unusable == Unusable::lost_votes() => {}
+            Unusable::Damaged(what) => self.damage.note_journal(what),
             Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
                 checkpoint = %at, "there is a checkpoint but no journal: it was lost, and this replica stays silent until the others have repaired it"),
             Unusable::Empty => tracing::info!(%group,

@@ -1,14 +1,14 @@
 //! Serves other members' requests for stored data from blocking threads: journal decisions or checkpoint chunks.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mod_smart::allowance::Allowance;
 use mod_smart::{InstanceId, Message, ReplicaId};
 use tokio::sync::Semaphore;
 
-use crate::checkpoint::{CheckpointError, CheckpointStore};
+use crate::checkpoint::{CheckpointError, CheckpointStore, KEPT};
 use crate::journal::{JournalError, JournalReader};
 use crate::mesh::MeshHandle;
 use crate::replica::clock::Clock;
@@ -28,12 +28,16 @@ pub(crate) struct Serving {
     damage: Arc<DamageSeen>,
 }
 
-/// Damage found while reading for another member, for log lines and status displays. Damaged data is never sent. The
-/// other members repair the journal at the next start.
+/// Damage found at the start or while reading for another member, for log lines and status displays. Damaged data is
+/// never sent. The other members repair the journal at the next start.
 #[derive(Debug, Default)]
 pub struct DamageSeen {
     count: AtomicU64,
     last: Mutex<Option<String>>,
+    /// The newest checkpoint when damage was last found in a file that later checkpoints make needless.
+    outdated_after: Mutex<Option<InstanceId>>,
+    /// Has the start set the journal aside?
+    is_journal_lost: AtomicBool,
 }
 
 impl DamageSeen {
@@ -44,10 +48,35 @@ impl DamageSeen {
         (self.count.load(Ordering::Relaxed), last)
     }
 
-    /// Counts damage, and logs it whenever the count is a power of two.
-    fn note(&self, what: &str) {
-        let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
+    /// The latest damage, until the replica votes again and has replaced the checkpoints that it kept then. `kept` are
+    /// those that it keeps now, oldest first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unrepaired(&self, is_silent: bool, kept: &[InstanceId]) -> Option<String> {
+        let outdated_after = *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_needed = outdated_after.is_some_and(|after| kept.iter().filter(|it| **it > after).count() < KEPT);
+        self.read().1.filter(|_| is_needed || is_silent && self.is_journal_lost.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn note_journal(&self, what: &str) {
+        self.is_journal_lost.store(true, Ordering::Relaxed);
+        self.count(what);
+    }
+
+    /// `newest` is the newest good checkpoint. Returns the count.
+    pub(super) fn note_checkpoint(&self, what: &str, newest: InstanceId) -> u64 {
+        *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner) = Some(newest);
+        self.count(what)
+    }
+
+    pub(super) fn count(&self, what: &str) -> u64 {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_owned());
+        self.count.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Counts damage that a read has found, and logs it whenever the count is a power of two.
+    fn note(&self, what: &str, checkpoints: &CheckpointStore) {
+        let count = self.note_checkpoint(what, checkpoints.instances().pop().unwrap_or(InstanceId(0)));
         if count.is_power_of_two() {
             tracing::error!(count, "what was durable is damaged, and is not given to others: {what}");
         }
@@ -74,11 +103,12 @@ impl Serving {
         let now = self.clock.now();
         let Some(reservation) = self.budget.reserve(&mut lock(&allowance), now) else { return };
         let (decisions, mesh, damage) = (self.decisions.clone(), self.mesh.clone(), Arc::clone(&self.damage));
+        let checkpoints = Arc::clone(&self.checkpoints);
         self.read(to, move || match reservation.read(&decisions, from, || lock(&allowance)) {
             Ok(Some((_, encoded))) => mesh.send(to, &encoded),
             Ok(None) => tracing::debug!(%to, %from, "asked for decisions not kept here"),
             Err(error @ JournalError::NotKept { .. }) => tracing::debug!(%to, %from, %error, "asked for decisions"),
-            Err(error) if error.is_damage() => damage.note(&error.to_string()),
+            Err(error) if error.is_damage() => damage.note(&error.to_string(), &checkpoints),
             Err(error) => tracing::error!(%error, %from, "cannot read decisions for replica {to}"),
         });
     }
@@ -89,7 +119,7 @@ impl Serving {
         self.read(to, move || match checkpoints.read_chunk(instance, index) {
             Ok(Some(chunk)) => mesh.send(to, &Message::Chunk(instance, index, chunk).encode()),
             Ok(None) => tracing::debug!(%to, %instance, index, "asked for a chunk not kept here"),
-            Err(error @ CheckpointError::Damaged { .. }) => damage.note(&error.to_string()),
+            Err(error @ CheckpointError::Damaged { .. }) => damage.note(&error.to_string(), &checkpoints),
             Err(error) => tracing::error!(%error, %instance, "cannot read a checkpoint for replica {to}"),
         });
     }

@@ -15,16 +15,16 @@ use crate::consenter_history::consenter_spans;
 use crate::ledger::segment::{self, BASE_NAME, HeadError};
 use crate::ledger::{Ledger, LedgerError, LedgerOptions, PruneError};
 
-const OPTIONS: LedgerOptions = LedgerOptions { cache_bytes_max: 0, segment_bytes: 20_000 };
+pub(super) const OPTIONS: LedgerOptions = LedgerOptions { cache_bytes_max: 0, segment_bytes: 20_000 };
 const CONFIGS: [u64; 4] = [0, 7, 8, 30];
-const HEIGHT: u64 = 40;
+pub(super) const HEIGHT: u64 = 40;
 
-fn open(disk: &MemDisk) -> Ledger {
+pub(super) fn open(disk: &MemDisk) -> Ledger {
     Ledger::open_on(Arc::new(disk.clone()), Path::new("ledger"), OPTIONS).unwrap()
 }
 
 /// Appends and certifies the blocks of one chain, whose config blocks are [`CONFIGS`].
-fn grow(ledger: &Ledger, height: u64) {
+pub(super) fn grow(ledger: &Ledger, height: u64) {
     for number in ledger.height()..height {
         let block = match ledger.tip() {
             None => real(0),
@@ -41,7 +41,7 @@ fn grow(ledger: &Ledger, height: u64) {
     ledger.sync().unwrap();
 }
 
-fn whole() -> (MemDisk, Ledger) {
+pub(super) fn whole() -> (MemDisk, Ledger) {
     let disk = MemDisk::default();
     let ledger = open(&disk);
     grow(&ledger, HEIGHT);

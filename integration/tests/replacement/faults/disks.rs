@@ -1,26 +1,19 @@
-//! Disks fill up, or block files change under a running node.
+//! Disks fill up.
 //!
-//! The affected node logs it, and exits or refuses what it cannot do. The other nodes and the other channels continue.
+//! The affected node logs it, and exits or refuses what it cannot do. The other nodes continue.
 //! Afterwards no node misses anything.
 
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
 use std::process::Command;
 
-use bytes::Bytes;
-use fabric_proto::ChannelId;
-use fabric_proto::common::Block;
 use integration::binary;
 use integration::process::tail;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::wait_until;
 use nix::sys::signal::Signal;
-use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
-use prost::Message as _;
 use serde_json::Value;
 
 use crate::admin::{get, join};
 use crate::faults::small_disk::SmallDisk;
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::Orderers;
 
 /// A limit on the size of files meets the same places as a full disk, and needs no rights.
 #[tokio::test(flavor = "multi_thread")]
@@ -118,64 +111,6 @@ async fn a_node_whose_clients_take_all_connections_still_opens_its_own_files() {
     assert!(!log.contains("this node stops"), "{}", tail(&log, 20));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_block_that_changes_on_the_disk_of_a_running_node_is_refused_named_and_had_again_after_a_restart() {
-    let mut orderers = Orderers::start(false).await;
-    // A node that is started again looks at the blocks behind its newest checkpoint only, and the others stay on the
-    // disk.
-    orderers.restart_with(&[("ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8")]).await;
-    join_all(&orderers).await;
-    let second = orderers.genesis_of(SECOND);
-    for id in 1..=4 {
-        assert_eq!(join(orderers.admin(id), &second).await.status, 201);
-    }
-    let (user, id) = (orderers.keys.user(), ChannelId::new(SECOND).unwrap());
-    let of_second = EnvelopeFactory::load(id, &user.0, user.1).unwrap();
-    let mut sent = Vec::new();
-    for _ in 0..20 {
-        sent.extend(orderers.order(1, 5).await);
-    }
-    let mut sent_second = orderers.order_from(&of_second, 1, (20, 10)).await;
-    orderers.check_chain(&sent).await;
-    orderers.stop(2, Signal::SIGTERM).await;
-    orderers.start_again(2).await;
-    sent.extend(orderers.order(2, 5).await);
-    change_a_byte(&orderers.data(2).join(format!("ledger/{CHANNEL}/blocks-000000.seg")), &sent[12]);
-
-    // Its clients get what is whole, and then a status; nobody gets anything else than the other nodes give.
-    let good = orderers.blocks(1).await.unwrap();
-    let (given, end) = read_until_the_end(&orderers, 2, &orderers.user).await;
-    assert!(!given.is_empty() && given.len() < good.len(), "{} of {}", given.len(), good.len());
-    for (given, good) in given.iter().zip(&good) {
-        let good = Block::decode(&good[..]).unwrap();
-        // Nodes may have merged the signatures of different quorums.
-        assert!(given.header == good.header && given.data == good.data);
-    }
-    assert!(matches!(&end, ClientError::Status { status, .. } if status == "SERVICE_UNAVAILABLE"), "{end}");
-    let part = part_of_readyz(&orderers, 2, &format!("channel {CHANNEL}")).await;
-    let reason = part["reasons"][0].as_str().unwrap_or_else(|| panic!("{part}"));
-    assert!(reason.contains(&format!("block {} cannot be read", given.len())), "{reason}");
-    assert_eq!(metric(&orderers, 2, &format!("ordering_ledger_damaged{{channel=\"{CHANNEL}\"}}")).await, 1.0);
-
-    // The node goes on with everything else: ordering, newer blocks, the other channel. So do the others.
-    sent.extend(orderers.order(2, 20).await);
-    sent_second.extend(orderers.order_from(&of_second, 2, (20, 10)).await);
-    assert_eq!(part_of_readyz(&orderers, 2, &format!("channel {SECOND}")).await["ready"], true);
-    assert_eq!(metric(&orderers, 2, &format!("ordering_ledger_damaged{{channel=\"{SECOND}\"}}")).await, 0.0);
-    assert_eq!(get(orderers.operations(2), "/healthz").await.status, 200);
-    for id in [1, 3, 4] {
-        assert!(group_is_ready(&orderers, id).await, "orderer {id}");
-    }
-
-    // The way back that is documented.
-    orderers.stop(2, Signal::SIGTERM).await;
-    orderers.start_again(2).await;
-    sent.extend(orderers.order(2, 20).await);
-    orderers.check_chain(&sent).await;
-    assert!(orderers.said(2).contains("the ledger is damaged; it keeps the blocks before the damage"));
-    assert_eq!(metric(&orderers, 2, &format!("ordering_ledger_damaged{{channel=\"{CHANNEL}\"}}")).await, 0.0);
-}
-
 async fn started() -> Orderers {
     let orderers = Orderers::start(false).await;
     join_all(&orderers).await;
@@ -211,29 +146,6 @@ fn nothing_was_lost(orderers: &Orderers) {
     assert!(!log.contains("damaged") && !log.contains("panicked"), "{log}");
 }
 
-/// Changes a byte in the middle of this envelope, in a block file.
-fn change_a_byte(file: &Path, envelope: &Bytes) {
-    let bytes = std::fs::read(file).unwrap();
-    let found = bytes.windows(envelope.len()).position(|window| window == &envelope[..]).expect("it is stored");
-    let middle = found + envelope.len() / 2;
-    let file = std::fs::File::options().write(true).open(file).unwrap();
-    file.write_all_at(&[bytes[middle] ^ 1], middle as u64).unwrap();
-}
-
-/// What a node gives to whoever wants everything, and the error behind it.
-async fn read_until_the_end(orderers: &Orderers, id: u16, user: &EnvelopeFactory) -> (Vec<Block>, ClientError) {
-    let connection = orderers.endpoint(id).connect().await.unwrap();
-    let mut stream = DeliverClient::open(&connection, user, Seek::from(0)).await.unwrap();
-    let mut given = Vec::new();
-    loop {
-        match tokio::time::timeout(PATIENCE, stream.next()).await {
-            Ok(Ok(Some(block))) => given.push(block),
-            Ok(Err(end)) => return (given, end),
-            Ok(Ok(None)) | Err(_) => panic!("all {} blocks were given", given.len()),
-        }
-    }
-}
-
 async fn part_of_readyz(orderers: &Orderers, id: u16, name: &str) -> Value {
     let told = get(orderers.operations(id), "/readyz").await.json();
     let mut parts = told["components"].as_array().unwrap().iter();
@@ -246,13 +158,11 @@ async fn group_is_ready(orderers: &Orderers, id: u16) -> bool {
     told["components"].as_array().unwrap().iter().all(|part| part["component"] == "disk" || part["ready"] == true)
 }
 
-async fn metric(orderers: &Orderers, id: u16, name: &str) -> f64 {
+pub(super) async fn metric(orderers: &Orderers, id: u16, name: &str) -> f64 {
     let text = get(orderers.operations(id), "/metrics").await.text();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap_or_else(|| panic!("no {name} in\n{text}")).parse().unwrap()
 }
-
-const SECOND: &str = "second";
 
 const DISK_BYTES: u32 = 64 << 20;
 

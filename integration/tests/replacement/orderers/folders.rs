@@ -1,4 +1,4 @@
-//! Faults in the folders of nodes: restored from a backup, lost, damaged, partly deleted.
+//! Faults in the folders of nodes: restored from a backup, lost, partly deleted.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
@@ -6,21 +6,12 @@ use std::path::PathBuf;
 use integration::folder;
 use nix::sys::signal::Signal;
 
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::Orderers;
 
 impl Orderers {
     /// A node that does not run loses its disk.
     pub fn wipe(&self, id: u16) {
         std::fs::remove_dir_all(self.folder(id)).unwrap();
-    }
-
-    /// Changes a byte in the middle of what a node that does not run has stored.
-    pub fn damage_ledger(&self, id: u16) {
-        let file = self.data(id).join("ledger").join(CHANNEL).join("blocks-000000.seg");
-        let mut bytes = std::fs::read(&file).unwrap();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
-        std::fs::write(&file, bytes).unwrap();
     }
 
     /// Keeps the blocks and the join blocks of a node, as operators are told to.

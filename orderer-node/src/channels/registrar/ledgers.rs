@@ -5,6 +5,7 @@ mod folder_locks;
 pub(super) mod kept_blocks;
 mod late_start;
 mod pruning;
+mod repair;
 pub(super) mod statement;
 mod upkeep;
 
@@ -13,16 +14,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
-use block_store::ledger::{Damage, Ledger};
+use block_store::ledger::{Ledger, LedgerError};
 use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
 pub(super) use self::folder_locks::FolderLocks;
+pub(super) use self::repair::OpenLedgers;
+use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::store::StoredJoins;
 use super::{Entry, Inner, Prepared};
+use crate::execution::group::LOST_END_REMEDY;
+use crate::operations::disk_space::is_lack_of_room;
 
 /// What a change of a ledger's files affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,8 +70,7 @@ impl Inner {
         let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
         let changing = tokio::task::spawn_blocking(move || {
             let (turn, folder) = (inner.change.blocking_lock(), inner.folders.of(&id));
-            let is_same = inner.entries().get(&id).and_then(Entry::ledger).is_some_and(|now| Arc::ptr_eq(now, &ledger));
-            anyhow::ensure!(is_same, "channel {id} has been removed or has failed meanwhile");
+            anyhow::ensure!(inner.is_open(&id, &ledger), "channel {id} has been removed meanwhile");
             let _in_use = folder.blocking_read();
             if kind == Change::OldBlocks {
                 drop(turn);
@@ -76,16 +80,28 @@ impl Inner {
         changing.await?
     }
 
-    /// Opens the ledger of a channel. What is behind a damaged record is fetched from other nodes then, as after the
-    /// loss of a disk.
-    pub(super) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Ledger> {
-        let dir = self.ledger_dir(id);
-        let (ledger, damage) = Ledger::open_front(&dir)?;
-        if let Some(Damage { found, set_aside }) = damage {
-            let (damage, height) = (found.to_string(), ledger.height());
-            tracing::error!(channel = %id, damage, height, "the ledger is damaged; it keeps the blocks before the damage, and the later ones are fetched from other nodes. The damaged files were set aside in {}, under names that begin with {set_aside}", dir.display());
-        }
-        Ok(if self.hosting.level >= Level::COMPACT { ledger.with_packing() } else { ledger })
+    /// Is this still the ledger in the folder of a joined channel?
+    fn is_open(&self, id: &ChannelId, ledger: &Arc<Ledger>) -> bool {
+        let is_joined = self.entries().get(id).is_some_and(|entry| !matches!(entry, Entry::Removing));
+        is_joined && self.open_ledgers.all().get(id).is_some_and(|open| Arc::ptr_eq(open, ledger))
+    }
+
+    /// Opens the ledger of a channel with every block that is intact. The others are repaired in the background.
+    pub(super) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Arc<Ledger>> {
+        self.close_ledger(id);
+        let ledger = Ledger::open_mending(&self.ledger_dir(id)).map_err(|error| match error {
+            LedgerError::Damaged { .. } => anyhow::anyhow!("{error}; {REMEDY}"),
+            error => error.into(),
+        })?;
+        let ledger = Arc::new(if self.hosting.level >= Level::COMPACT { ledger.with_packing() } else { ledger });
+        self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
+        Ok(ledger)
+    }
+
+    /// Lets go of a ledger. It closes with its last reader.
+    pub(super) fn close_ledger(&self, id: &ChannelId) {
+        let ledger = self.open_ledgers.all().remove(id);
+        drop(ledger);
     }
 
     /// Prepares these channels from their join blocks and ledgers in parallel, and returns them in the same order.
@@ -108,14 +124,43 @@ impl Inner {
     fn prepare_from_disk(&self, id: &ChannelId, block: Bytes) -> anyhow::Result<Prepared> {
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
-        let ledger = Arc::new(self.open_ledger(id)?);
-        let prepared = self.prepare(join.clone(), 0, Arc::clone(&ledger));
-        if prepared.is_ok() || ledger.damage().is_none() {
-            return prepared;
+        self.prepare_checked(join, self.open_ledger(id)?)
+    }
+
+    /// Prepares a channel from a ledger that may be damaged. What it needs is read now, because damage that its group
+    /// met while it starts would end the process.
+    fn prepare_checked(&self, join: JoinBlock, ledger: Arc<Ledger>) -> anyhow::Result<Prepared> {
+        if join.number == 0 && ledger.read(0).is_err_and(|error| error.is_damage()) {
+            ledger.mend(std::slice::from_ref(&join.encoded)).context("block 0 cannot be replaced by the join block")?;
         }
-        // The damage is in a file that opening skipped. The next opening reads it.
-        drop((prepared, ledger));
-        self.prepare(join, 0, Arc::new(self.open_ledger(id)?))
+        let next = if self.hosting.collects() { ledger.certified_height() } else { ledger.height() };
+        let is_read = (next.saturating_sub(1)..ledger.height()).try_for_each(|number| ledger.read(number).map(drop));
+        let prepared = is_read.map_err(Into::into).and_then(|()| self.prepare(join, 0, Arc::clone(&ledger)));
+        match prepared {
+            Ok(Prepared::Follower(follower, former)) => {
+                // It would wait for ever for blocks that only this node has had.
+                if let Some(span) = former.last()
+                    && self.other_orderers(&span.config).is_empty()
+                    && follower.left.is_closed_at(&ledger, (next, span.config.sequence()))
+                    && !self.is_fenced(&self.hosting.former_group(span)?)
+                {
+                    let why = format!(
+                        "its ledger holds {} blocks, this node has ordered later ones, and there is no other orderer \
+                         to fetch them from; {LOST_END_REMEDY}",
+                        ledger.height()
+                    );
+                    ledger.note_shortfall(why.clone());
+                    anyhow::bail!(why);
+                }
+                Ok(Prepared::Follower(follower, former))
+            }
+            Err(error) if ledger.damage_report().damage.is_some() && !is_lack_of_room(&error) => {
+                anyhow::bail!(
+                    "it needs a block that is damaged ({error:#}). It goes on once that is repaired: {REMEDY}"
+                )
+            }
+            prepared => prepared,
+        }
     }
 
     pub(super) fn finish_removals(&self, joins: &StoredJoins) -> anyhow::Result<()> {
@@ -134,6 +179,7 @@ impl Inner {
     }
 
     pub(super) fn throw_away_ledger(&self, id: &ChannelId) -> anyhow::Result<()> {
+        self.close_ledger(id);
         if !self.ledger_dir(id).exists() {
             return Ok(());
         }

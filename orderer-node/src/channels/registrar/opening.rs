@@ -21,7 +21,7 @@ pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> 
         return Ok(None);
     }
     if span.moves > 0 {
-        let command = take_up_at(id, ledger, span.founded_at);
+        let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len());
         // Its sources keep the envelopes that the command names until the group has made later blocks.
         if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
             tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
@@ -35,6 +35,11 @@ pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> 
 
 /// The command that votes to continue a channel after this block. Reads files.
 pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
+    take_up_after(id, ledger, tip, usize::MAX)
+}
+
+/// The same for a group of so many members.
+fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> anyhow::Result<Command> {
     let Tip { number, header_hash } = tip;
     let read = |number: u64| -> anyhow::Result<Block> {
         let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
@@ -48,7 +53,12 @@ pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::R
     let data: Vec<Bytes> = block.entries().to_vec();
     let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
     let tip = blockcutter::Tip { number, header_hash };
-    Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: ordered_last(ledger, number)? })
+    Ok(Command::TakeUpChannel {
+        channel: id.clone(),
+        config_block,
+        tip,
+        ordered: ordered_last(ledger, number, members)?,
+    })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -67,10 +77,14 @@ fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
 
 /// The digests of the envelopes ordered last up to this block, oldest first: the new group's initial duplicate filter.
 /// Reads files.
-fn ordered_last(ledger: &Ledger, tip: u64) -> anyhow::Result<Vec<EnvelopeDigest>> {
+fn ordered_last(ledger: &Ledger, tip: u64, members: usize) -> anyhow::Result<Vec<EnvelopeDigest>> {
     let mut newest_first = Vec::new();
     for number in (1..=tip).rev() {
         anyhow::ensure!(!ledger.is_pruned(number), Pruned(number));
+        // A lone member's vote need match no other, and nobody would give it a damaged block back.
+        if members == 1 && ledger.read_if_intact(number)?.is_none() {
+            continue;
+        }
         let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
         let block = Block::decode(stored.encoded())?;
         newest_first

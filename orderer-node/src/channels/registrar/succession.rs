@@ -266,7 +266,7 @@ async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<Joined
             Some(Entry::Consenter { channel: now, .. }) if Arc::ptr_eq(now, &channel));
         if is_same {
             let why = "its ordering group has another chain of this name: remove it here and join it again";
-            inner.fail(&id, ConsensusRelation::Consenter, why.to_owned());
+            inner.fail(&id, ConsensusRelation::Consenter, channel.ledger.shortfall().unwrap_or_else(|| why.to_owned()));
             inner.hosting.detach(&id).await;
         }
     });

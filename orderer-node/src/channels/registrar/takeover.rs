@@ -63,6 +63,7 @@ impl Inner {
     /// Brings the chain in this folder into our ledger, and gives its first block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let ledger = self.open_ledger(id)?;
+        self.close_ledger(id);
         let mut chain = VerifiedChain::below(&ledger, ledger.certified_height())?;
         tracing::info!(channel = %id, from = %dir.display(), height = chain.next(),
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");

@@ -258,6 +258,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Ordering.Level", Read),
     ("BFT.Ordering.RestTime", Read),
     ("BFT.Ordering.LedgerMiBMax", Read),
+    ("BFT.Ordering.ScrubMiBPerSecond", Read),
     ("BFT.Ordering.FaultModel", Read),
     ("BFT.Ordering.Delta", Read),
     ("BFT.Ordering.Heavy", Read),

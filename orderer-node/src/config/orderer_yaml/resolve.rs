@@ -162,6 +162,7 @@ fn group_life(settings: &Settings) -> Resolving<GroupLife> {
         rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
         ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
             .map_err(|why| settings.wrong(bound, why))?,
+        scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(settings.number("BFT.Ordering.ScrubMiBPerSecond")?),
     })
 }
 

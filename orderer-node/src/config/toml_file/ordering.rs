@@ -21,6 +21,7 @@ pub(super) struct WrittenOrdering {
     level: Option<u16>,
     rest_time_ms: Option<u64>,
     ledger_mib_max: Option<u32>,
+    scrub_mib_per_second: Option<u32>,
     fault_model: Option<FaultModel>,
     delta: Option<usize>,
     heavy: Option<Vec<u32>>,
@@ -55,6 +56,7 @@ impl WrittenOrdering {
             rest_time: GroupLife::rest_time(rest_time).map_err(|why| place.wrong("ordering.rest_time_ms", why))?,
             ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max)
                 .map_err(|why| place.wrong("ordering.ledger_mib_max", why))?,
+            scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(self.scrub_mib_per_second),
         })
     }
 

@@ -178,7 +178,7 @@ fn journal(families: &mut Families, groups: &[GroupReport]) {
     families.counter("ordering_journal_bytes", "Bytes in the journal.", each(&|it| it.bytes));
     families.counter(
         "ordering_journal_damage",
-        "Records and checkpoints that could not be read for other nodes.",
+        "Damage in the journal and the checkpoints that a start or a read has found.",
         each(&|it| it.damage),
     );
 }

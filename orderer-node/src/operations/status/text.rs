@@ -9,7 +9,7 @@ use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{LeftOverReport, LevelReport, OrderingReport, PrunedReport};
+use super::{DiskDamage, LeftOverReport, LevelReport, OrderingReport, PrunedReport};
 use crate::operations::{CertificateEnd, Component, DiskSpace};
 
 /// What of the section `block_catch_up` is shown.
@@ -45,6 +45,9 @@ pub fn text(report: &StatusReport) -> String {
         if let Some(advice) = settings.advice() {
             line(&mut out, format_args!("  {advice}"));
         }
+    }
+    for damage in section::<DiskDamage>(report, DiskDamage::SECTION) {
+        line(&mut out, format_args!("{}", damage.describe()));
     }
     for pruned in section::<PrunedReport>(report, "pruned") {
         line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));

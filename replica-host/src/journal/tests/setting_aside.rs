@@ -1,4 +1,4 @@
-//! A damaged journal is moved aside whole.
+//! A damaged journal is moved aside whole, unless a lone replica can set its bits back.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use super::fixture::*;
 use super::truncating::{replayed, segments, served, write, written};
 use crate::disk::{Disk as _, MemDisk};
 use crate::journal::limits::DAMAGED_KEPT_MAX;
-use crate::journal::{segment, set_aside};
+use crate::journal::{segment, set_aside, set_bits_back};
 
 fn asides(disk: &MemDisk) -> Vec<String> {
     disk.list().unwrap().into_iter().filter(|name| name.starts_with("damaged-")).collect()
@@ -72,4 +72,24 @@ fn moving_aside_that_is_interrupted_leaves_the_damaged_journal_or_an_empty_one()
         }
     }
     assert!(old > 0 && new > 0, "{old} {new}");
+}
+
+#[test]
+fn any_single_bit_is_set_back_and_two_are_left_alone() {
+    let (disk, journal) = written(10);
+    journal.truncator().truncate(InstanceId(6)).unwrap();
+    assert!(set_bits_back(&disk).unwrap().is_empty());
+    for name in ["journal.start".to_owned(), segment::name(segments(&disk)[0])] {
+        let whole = disk.content(&name).unwrap();
+        for at in 0..whole.len() {
+            for (mask, is_set_back) in [(1 << (at % 8), true), (0x11, false)] {
+                let mut changed = whole.clone();
+                changed[at] ^= mask;
+                disk.plant(&name, &changed);
+                assert_eq!(set_bits_back(&disk).unwrap().len(), usize::from(is_set_back), "{name} {at}");
+                assert_eq!(disk.content(&name).as_ref(), Some(if is_set_back { &whole } else { &changed }));
+            }
+        }
+        disk.plant(&name, &whole);
+    }
 }

@@ -50,8 +50,10 @@ pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<Str
 /// The blocks from `next` on get a folder of their own, because not all of them have certificates.
 pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut written = Vec::new();
+    // The ledger waits for a late start, so the others have pruned what it has lost.
+    let is_intact = |number: &u64| !matches!(ledger.read_if_intact(*number), Ok(None));
     if next > ledger.first().max(1) {
-        write(ledger, next, dir)?;
+        write_blocks(ledger, &ledger.kept().into_iter().chain(ledger.first()..next).filter(is_intact), dir)?;
         written.push(dir.to_owned());
     }
     let later = next..first.min(ledger.height());
@@ -59,7 +61,7 @@ pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) 
         // No channel's name has an underscore.
         let mut beside = dir.as_os_str().to_owned();
         beside.push("_uncertified");
-        write_blocks(ledger, &later, Path::new(&beside))?;
+        write_blocks(ledger, &later.filter(is_intact), Path::new(&beside))?;
         written.push(beside.into());
     }
     Ok(written)

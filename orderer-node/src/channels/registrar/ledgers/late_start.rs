@@ -109,7 +109,7 @@ impl Inner {
     }
 
     /// Each address once, without that of this node as a consenter.
-    fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
+    pub(super) fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
         let own = group_of(config).ok().and_then(|group| {
             let consenter = group.consenter(self.keys.membership(&group)?.me)?;
             Some(format!("{}:{}", consenter.host, consenter.port))
@@ -168,7 +168,7 @@ impl Inner {
     }
 }
 
-fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
+pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
     let group = group_of(config).map_err(anyhow::Error::msg)?;
     let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();
     let mut addresses = Vec::new();
@@ -180,7 +180,7 @@ fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
 }
 
 /// The block from which a source has an unbroken chain.
-async fn first_of(source: &Source) -> anyhow::Result<u64> {
+pub(super) async fn first_of(source: &Source) -> anyhow::Result<u64> {
     let seek = Seek { from: Position::Oldest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
     let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
@@ -200,7 +200,7 @@ async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyho
 }
 
 /// Succeeds if this source has the blocks that need confirmation.
-async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
+pub(super) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
     let seek = |number| Seek::range(number, number).with_content(Content::HeadersWithSignatures);
     // The first of them is block 0.
     let mut blocks = source.open(seek(0), ANSWER_TIMEOUT).await?;
@@ -217,8 +217,8 @@ async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 /// How long a source may take for one answer, and for all kept blocks.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The folder for the blocks that a ledger held before its late start.
 const SKIPPED: &str = "skipped";

@@ -148,7 +148,7 @@ impl Inner {
 fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
     let mut envelopes = 0;
     for number in (ledger.first()..=last).rev() {
-        let Some(block) = ledger.read(number)? else { break };
+        let Some(block) = ledger.read_if_intact(number)? else { continue };
         envelopes += BlockData::decode(block.data())?.data.len();
         if envelopes >= ORDERED_DIGESTS_MAX {
             return Ok(number);

@@ -1,23 +1,32 @@
-//! Watches the ledgers: one may be above its bound, or wait for a block that the other orderers have pruned.
+//! Watches the ledgers: one may be damaged, be above its bound, or wait for a block that the others have pruned.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use block_store::ledger::Ledger;
+use block_store::ledger::{Ledger, Scrub};
 use fabric_proto::ChannelId;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::late_start;
+use super::{late_start, repair};
 use crate::channels::registrar::Inner;
+use crate::config::GroupLife;
 
-/// Runs for as long as the registrar lives. `bytes_max` bounds the segments of each ledger.
-pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, bytes_max: Option<u64>) {
-    let (mut starting, mut pruning) = (Tasks::default(), Tasks::default());
+/// Runs for as long as the registrar lives.
+pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: GroupLife) {
+    let (mut starting, mut pruning, mut repairing) = (Tasks::default(), Tasks::default(), Tasks::default());
+    let (bytes_max, scrubbed) = (life.ledger_bytes_max, registrar.clone());
+    let ledgers =
+        move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
+    let _scrubbing = AbortOnDropHandle::new(tokio::spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
     loop {
         sleep(INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
+        let open = inner.open_ledgers.all().clone();
+        for (id, ledger) in open.iter().filter(|(_, ledger)| ledger.needs_repair()) {
+            repairing.begin(id, repair::run(registrar.clone(), id.clone(), Arc::downgrade(ledger)));
+        }
         for (id, ledger) in inner.ledgers() {
             if let Some(want) = inner.want(&id) {
                 starting.begin(&id, late_start::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));

@@ -33,14 +33,14 @@ impl Chain {
     pub(super) fn open(node: &StoppedNode, id: &ChannelId) -> anyhow::Result<Self> {
         let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
         let dir = node.config.data_dir.join("ledger").join(id.as_str());
-        let (ledger, damage) = Ledger::open_front(&dir)?;
+        let (ledger, damage) = Ledger::open_for_recovery(&dir)?;
         if join.number == 0 {
             ledger.append(0, join.encoded.clone()).context("the ledger does not begin with the join block")?;
         }
         let exchange = Exchange::open(&node.request.folder, id)?;
         let chain = Self { join, ledger, dir, exchange, settings: node.config.group_settings.clone() };
         if let Some(damage) = damage {
-            chain.say(format!("this node keeps only the blocks before the damage in its ledger: {}", damage.found));
+            chain.say(damage);
         }
         Ok(chain)
     }

@@ -1,4 +1,5 @@
-//! Opens a damaged ledger with the blocks before the damage.
+//! Opens a damaged ledger with the blocks before the damage, for a caller that can only append. A node keeps the
+//! later blocks too, see [`Ledger::open_mending`].
 //!
 //! The damaged segment and all later ones are renamed with the prefix `damaged-` and stay in the folder for diagnosis.
 //! A crash during this leaves a `.front` file, which the next start puts in place.
@@ -8,8 +9,8 @@ use std::sync::Arc;
 
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
-use super::segment::{self, BASE_NAME, HEAD_BYTES};
-use super::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
+use crate::ledger::segment::{self, BASE_NAME, HEAD_BYTES};
+use crate::ledger::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
 
 /// What a damaged ledger lost when it was opened.
 #[derive(Debug)]
@@ -53,9 +54,11 @@ impl Ledger {
 }
 
 /// No block can be verified without the configurations in the base. It goes last, so that a crash changes nothing.
-fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskError> {
+pub(super) fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskError> {
     set_aside_from(disk, prefix, 0, 0)?;
-    disk.rename(BASE_NAME, &format!("{prefix}{BASE_NAME}"))?;
+    if disk.list()?.iter().any(|name| name == BASE_NAME) {
+        disk.rename(BASE_NAME, &format!("{prefix}{BASE_NAME}"))?;
+    }
     disk.sync_names()
 }
 
@@ -78,7 +81,7 @@ fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> R
 }
 
 /// Completes what a crash interrupted: a `.front` file replaces its segment if that is gone, and is removed otherwise.
-pub(super) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
+pub(in crate::ledger) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
     let names = disk.list()?;
     for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
         if names.iter().any(|other| other == name) {
@@ -109,7 +112,7 @@ fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskEr
 }
 
 /// A prefix that no file name has yet.
-fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
+pub(super) fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
     let names = disk.list()?;
     let mut prefixes = (0_u64..).map(|number| format!("damaged-{number}-"));
     Ok(prefixes.find(|prefix| !names.iter().any(|name| name.starts_with(prefix))).unwrap_or_default())

@@ -1,0 +1,191 @@
+//! Keeps a damaged ledger in use, and repairs it record by record (docs/internals/damage.md).
+//!
+//! Nothing is discarded before its replacement is here. A single changed bit is set back, because the checksum says
+//! which one it is. Any other damage costs the blocks that it has hit: they are [lost](Ledger::lost), all others are
+//! served, and [`Ledger::mend`] takes them back. A repaired ledger has the formats of one that never was damaged.
+
+mod bit;
+pub(super) mod flaws;
+pub(super) mod front;
+mod opening;
+mod rewrite;
+mod salvage;
+pub(super) mod scrub;
+mod set_aside;
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use replica_host::disk::{Disk, DiskFile, MemDisk};
+
+pub use self::flaws::DamageReport;
+use self::flaws::Flaws;
+use super::segment::{BASE_SEGMENT, Position};
+use super::{Ledger, LedgerError, LedgerOptions, PruneError, State, open_dir, recovery, summary};
+use crate::limits::LEDGER_SEGMENT_BYTES;
+
+#[doc(hidden)]
+impl Ledger {
+    /// Opens the ledger in `dir` with every block that is intact, whatever lies between them.
+    pub fn open_mending(dir: &Path) -> Result<Self, LedgerError> {
+        let ledger = Self::open_mending_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())?;
+        ledger.take_back_set_aside()?;
+        Ok(ledger)
+    }
+
+    /// The same on any disk, as with [`Ledger::open_on`]. It leaves `damaged-*` files alone.
+    pub fn open_mending_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
+        let (segment_bytes, mut flaws) = (options.segment_bytes.min(LEDGER_SEGMENT_BYTES), Flaws::default());
+        disk.remove(rewrite::NEW)?;
+        let recovered = match recovery::recover(Arc::clone(&disk), dir, segment_bytes) {
+            Err(error) if error.is_damage() => opening::recover(disk, dir, segment_bytes, &mut flaws)?,
+            recovered => recovered?,
+        };
+        let mut ledger = Self::of(recovered, options);
+        (*ledger.flaws(), ledger.is_mending) = (flaws, true);
+        Ok(ledger)
+    }
+
+    /// Opens the ledger in `dir` for a disaster recovery, and says what is damaged. That needs the configurations and
+    /// the newest blocks. If one of them is lost, the chain must be copied from there on, so the rest is set aside.
+    pub fn open_for_recovery(dir: &Path) -> Result<(Self, Option<String>), LedgerError> {
+        let ledger = Self::open_mending(dir)?;
+        let mut newest = ledger.certified_height().saturating_sub(1)..ledger.height();
+        let is_usable = newest.all(|number| ledger.read(number).is_ok())
+            && ledger.height().checked_sub(1).is_none_or(|last| ledger.leads_to_genesis(last));
+        let damage = ledger.damage_report().damage;
+        if is_usable || damage.is_none() {
+            return Ok((ledger, damage.map(|damage| format!("this node's ledger is damaged: {damage}"))));
+        }
+        drop(ledger);
+        let (ledger, damage) = Self::open_front(dir)?;
+        Ok((
+            ledger,
+            damage.map(|it| format!("this node uses only the blocks before the damage in its ledger: {}", it.found)),
+        ))
+    }
+
+    /// Opens the ledger after reading every byte of it. The disk should be one that keeps changes to itself.
+    pub fn open_thoroughly(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, LedgerError> {
+        for number in disk.list()?.iter().filter_map(|name| super::segment::segment_number(name)) {
+            summary::forget(&*disk, number)?;
+        }
+        Self::open_mending_on(disk, dir, LedgerOptions::default())
+    }
+
+    /// What is damaged, and what has been repaired since the ledger was opened.
+    #[must_use]
+    pub fn damage_report(&self) -> DamageReport {
+        self.flaws().report()
+    }
+
+    /// Is a file damaged?
+    #[must_use]
+    pub fn needs_repair(&self) -> bool {
+        !self.flaws().files.is_empty()
+    }
+
+    /// Reports that the ledger has lost its newest blocks for good, with cause and remedy.
+    pub fn note_shortfall(&self, why: String) {
+        self.flaws().shortfall = Some(why);
+    }
+
+    /// What [`Ledger::note_shortfall`] was told.
+    #[must_use]
+    pub fn shortfall(&self) -> Option<String> {
+        self.flaws().shortfall.clone()
+    }
+
+    /// A ledger in memory that takes block `first` next.
+    pub fn copy_below(&self, first: u64) -> Result<Self, PruneError> {
+        let copy = Self::open_on(Arc::new(MemDisk::default()), Path::new("memory"), LedgerOptions::default())?;
+        copy.rebase(first, |number| self.read(number), b"")?;
+        Ok(copy)
+    }
+
+    /// Says in the report why the repair does not advance.
+    pub fn note_obstacle(&self, obstacle: String) {
+        self.flaws().obstacle = Some(obstacle);
+    }
+
+    /// The runs of blocks from the first one on that cannot be read, or whose certificates cannot.
+    #[must_use]
+    pub fn lost(&self) -> Vec<Range<u64>> {
+        flaws::runs(self.flaws().lost.range(self.first()..).copied())
+    }
+
+    /// If what is kept below the first block is damaged: the first block of a sound ledger, for
+    /// [`Ledger::begin_after`]. No block is dropped by that.
+    #[must_use]
+    pub fn first_after_repair(&self) -> Option<u64> {
+        let state = self.state();
+        let (first, is_damaged) = (state.index.first(), self.flaws().files.contains_key(&BASE_SEGMENT));
+        // Other nodes need not have the block before ours, so our first block takes its place.
+        is_damaged.then(|| first + u64::from(state.index.find(first.saturating_sub(1)).is_none()))
+    }
+
+    /// The header hash of a block, which the next block gives if this one is damaged. `None` if neither is here.
+    pub fn header_hash(&self, number: u64) -> Result<Option<[u8; 32]>, LedgerError> {
+        match self.read(number) {
+            Err(error) if error.is_damage() => {}
+            read => return Ok(read?.map(|block| block.header.hash())),
+        }
+        if let Some(tip) = self.tip().filter(|tip| tip.number == number) {
+            return Ok(Some(tip.header_hash));
+        }
+        Ok(self.read_if_intact(number + 1)?.and_then(|next| next.header.previous_hash[..].try_into().ok()))
+    }
+
+    /// Like [`Ledger::read`], with `None` for a damaged block too.
+    pub fn read_if_intact(&self, number: u64) -> Result<Option<Arc<super::StoredBlock>>, LedgerError> {
+        match self.read(number) {
+            Err(error) if error.is_damage() => Ok(None),
+            read => read,
+        }
+    }
+}
+
+impl Ledger {
+    /// Sets back a changed bit in a record of this block.
+    pub(super) fn correct(&self, number: u64, state: &mut State) {
+        // The search takes long, and a client may ask for a lost block again and again.
+        if !self.is_mending || self.flaws().lost.contains(&number) {
+            return;
+        }
+        for place in places(state, number) {
+            let Ok((file, path)) = state.files.file(place.segment) else { continue };
+            let mut record = vec![0; place.len as usize];
+            let flip = file.read_at(place.offset.into(), &mut record).ok().and_then(|()| bit::correct(&mut record));
+            let Some(at) = flip else { continue };
+            let offset = u64::from(place.offset) + at as u64;
+            if let Err(error) = self.flaws().set_back(&*file, &path, &[(offset, record[at])]) {
+                tracing::warn!(%error, "a changed bit of a ledger cannot be set back");
+            }
+        }
+    }
+
+    /// Notes which records of a block cannot be read.
+    pub(super) fn note_loss(&self, number: u64, error: &LedgerError, state: &mut State) {
+        if self.flaws().lost.contains(&number) {
+            return;
+        }
+        for place in places(state, number) {
+            let read = |(file, path): (Arc<dyn DiskFile>, PathBuf)| super::files::read_at(&*file, &path, place);
+            if state.files.file(place.segment).and_then(read).is_err_and(|error| error.is_damage()) {
+                let mut flaws = self.flaws();
+                flaws.lost.insert(number);
+                flaws.note(place.segment, error.to_string()).gaps.push(place.range());
+                state.files.forget_summaries(std::iter::once(place));
+            }
+        }
+    }
+
+    pub(super) fn flaws(&self) -> MutexGuard<'_, Flaws> {
+        self.flaws.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn places(state: &State, number: u64) -> Vec<Position> {
+    state.index.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
+}

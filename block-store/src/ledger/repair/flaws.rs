@@ -1,0 +1,121 @@
+//! What is known to be damaged in an open ledger, and its report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+
+use replica_host::disk::{DiskError, DiskFile};
+
+/// What is damaged in a ledger, and what has been repaired since it was opened.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DamageReport {
+    /// The blocks and files that are damaged, and what keeps them so; `None` if nothing is known to be.
+    pub damage: Option<String>,
+    /// How many blocks cannot be read.
+    pub lost: u64,
+    /// Bits that were set back, and files that were made whole.
+    pub repairs: u64,
+    /// Where the last bit was.
+    pub last_bit: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::ledger) struct Flaws {
+    /// By the number of the segment.
+    pub files: BTreeMap<u32, Flaw>,
+    /// Blocks that cannot be read, or whose certificates cannot.
+    pub lost: BTreeSet<u64>,
+    /// The height of a ledger whose damage lies behind its last intact block, so that nobody knows what it has cost.
+    pub cut_at: Option<u64>,
+    pub obstacle: Option<String>,
+    /// Why the ledger will never reach the height that it once had.
+    pub shortfall: Option<String>,
+    pub repairs: u64,
+    last_bit: Option<String>,
+}
+
+/// The damage of one file.
+#[derive(Clone, Debug)]
+pub(in crate::ledger) struct Flaw {
+    /// What was found first.
+    what: String,
+    /// Bytes that are no records.
+    pub gaps: Vec<Range<u64>>,
+}
+
+impl Flaws {
+    pub fn note(&mut self, segment: u32, what: String) -> &mut Flaw {
+        self.files.entry(segment).or_insert_with(|| {
+            tracing::error!("a ledger is damaged, and keeps every block that is intact: {what}");
+            Flaw { what, gaps: Vec::new() }
+        })
+    }
+
+    /// Writes corrected bytes to their offsets.
+    pub fn set_back(&mut self, file: &dyn DiskFile, path: &Path, bytes: &[(u64, u8)]) -> Result<(), DiskError> {
+        for &(offset, byte) in bytes {
+            file.write_at(offset, &[byte])?;
+            file.sync()?;
+            let place = format!("{}, offset {offset}", path.display());
+            tracing::warn!("one bit of a ledger had changed, and is set back; check the disk: {place}");
+            (self.repairs, self.last_bit) = (self.repairs + 1, Some(place));
+        }
+        Ok(())
+    }
+
+    /// Forgets the damage of files that are whole or gone.
+    pub fn clear(&mut self, is_whole: impl Fn(u32) -> bool) {
+        let before = self.files.len();
+        self.files.retain(|segment, _| !is_whole(*segment));
+        self.repairs += (before - self.files.len()) as u64;
+        if self.files.is_empty() {
+            (self.cut_at, self.obstacle) = (None, None);
+        }
+    }
+
+    pub fn report(&self) -> DamageReport {
+        let damage = self.files.values().next().map(|flaw| {
+            let mut text = match (self.lost.is_empty(), self.cut_at) {
+                (false, _) => format!("{} cannot be read", name_blocks(&runs(self.lost.iter().copied()))),
+                (true, Some(height)) => format!("blocks from {height} on may be lost"),
+                (true, None) => "a file of the ledger is damaged".to_owned(),
+            };
+            text += &format!(": {}", flaw.what);
+            if self.files.len() > 1 {
+                text += &format!(", and {} more files are damaged", self.files.len() - 1);
+            }
+            self.obstacle.iter().fold(text, |text, obstacle| format!("{text}; {obstacle}"))
+        });
+        let damage = self.shortfall.clone().or(damage);
+        DamageReport { damage, lost: self.lost.len() as u64, repairs: self.repairs, last_bit: self.last_bit.clone() }
+    }
+}
+
+/// Rising numbers as runs of consecutive ones.
+pub(super) fn runs(numbers: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
+    let mut runs: Vec<Range<u64>> = Vec::new();
+    for number in numbers {
+        match runs.last_mut().filter(|run| run.end == number) {
+            Some(run) => run.end += 1,
+            None => runs.push(number..number + 1),
+        }
+    }
+    runs
+}
+
+/// "block 3", or "blocks 3, 7 to 9".
+pub(super) fn name_blocks(runs: &[Range<u64>]) -> String {
+    let name = |run: &Range<u64>| match run.end - run.start {
+        1 => run.start.to_string(),
+        _ => format!("{} to {}", run.start, run.end - 1),
+    };
+    let named = runs.iter().take(RUNS_NAMED_MAX).map(name).collect::<Vec<_>>().join(", ");
+    match runs {
+        [run] if run.end - run.start == 1 => format!("block {named}"),
+        _ if runs.len() > RUNS_NAMED_MAX => format!("blocks {named} and more"),
+        _ => format!("blocks {named}"),
+    }
+}
+
+const RUNS_NAMED_MAX: usize = 8;

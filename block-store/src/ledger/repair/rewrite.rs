@@ -1,0 +1,207 @@
+//! Puts replacements for lost records into a ledger.
+//!
+//! A damaged segment is written anew beside the old one, which stays until a rename replaces it. A crash leaves either.
+//! While a record of it is still lost, its damaged bytes go along, so that every start finds the damage again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, PoisonError};
+
+use bytes::Bytes;
+use fabric_proto::block::data_hash;
+use fabric_proto::common::BlockData;
+use prost::Message as _;
+use replica_host::disk::{Disk, DiskFile};
+
+use super::{places, salvage};
+use crate::ledger::base::certificate_of;
+use crate::ledger::segment::{self, BASE_SEGMENT, HEAD_BYTES, Head, Kind, Position, RECORD_OVERHEAD_BYTES, Record};
+use crate::ledger::summary::{self, Summary};
+use crate::ledger::{Ledger, LedgerError, StoredBlock, check_size};
+
+type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
+
+/// A segment that has been written anew.
+struct Rewritten {
+    head: Head,
+    len: u64,
+    places: Vec<(Kind, u64, Position)>,
+    summary: Summary,
+    lost: BTreeSet<u64>,
+    gap: Range<u64>,
+}
+
+#[doc(hidden)]
+impl Ledger {
+    /// Replaces what is lost of these blocks. The caller has verified their certificates, and that their headers are
+    /// those of this chain. Appends and reads go on meanwhile.
+    pub fn mend(&self, blocks: &[Bytes]) -> Result<(), LedgerError> {
+        let mut given = Replacements::new();
+        for encoded in blocks {
+            let block = self.check_replacement(encoded)?;
+            given.insert(block.number, block);
+        }
+        let segments: BTreeSet<u32> = {
+            let state = self.state();
+            given.keys().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect()
+        };
+        self.rewrite_all(&segments, &given)?;
+        given.values().try_for_each(|block| self.certify(block.number, certificate_of(block)?))
+    }
+
+    /// Repairs the files whose damage has cost no block that is still missing.
+    pub fn mend_files(&self) -> Result<(), LedgerError> {
+        let segments: BTreeSet<u32> = {
+            let (state, flaws) = (self.state(), self.flaws());
+            if flaws.cut_at == Some(state.index.height()) {
+                return Ok(());
+            }
+            let lacking: BTreeSet<u32> =
+                flaws.lost.iter().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect();
+            flaws.files.keys().copied().filter(|segment| !lacking.contains(segment)).collect()
+        };
+        self.rewrite_all(&segments, &Replacements::new())
+    }
+}
+
+impl Ledger {
+    fn check_replacement(&self, encoded: &Bytes) -> Result<Arc<StoredBlock>, LedgerError> {
+        let block = StoredBlock::decode_new(encoded);
+        let block = block.map_err(|source| LedgerError::Malformed { number: self.height(), source })?;
+        let (number, header) = (block.number, &block.header);
+        check_size(number, encoded.len())?;
+        let is_whole = BlockData::decode(block.data()).is_ok_and(|data| header.data_hash == data_hash(&data.data)[..]);
+        if !is_whole || self.header_hash(number)?.is_some_and(|hash| hash != header.hash()) {
+            return Err(LedgerError::Fork { number });
+        }
+        let previous = number.checked_sub(1).map(|before| self.header_hash(before)).transpose()?.flatten();
+        if previous.is_some_and(|hash| header.previous_hash != hash[..]) {
+            return Err(LedgerError::WrongPrevious { number });
+        }
+        Ok(block)
+    }
+
+    fn rewrite_all(&self, segments: &BTreeSet<u32>, given: &Replacements) -> Result<(), LedgerError> {
+        let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        for &segment in segments.range(..BASE_SEGMENT) {
+            let Some(flaw) = self.flaws().files.get(&segment).cloned() else { continue };
+            self.rewrite(segment, &flaw.gaps, given)?;
+        }
+        Ok(())
+    }
+
+    fn rewrite(&self, segment: u32, gaps: &[Range<u64>], given: &Replacements) -> Result<(), LedgerError> {
+        let mut state = self.state();
+        let old = match state.files.file(segment) {
+            Err(error) if error.is_damage() => None,
+            file => Some(file?.0),
+        };
+        if state.files.tail().0 == segment {
+            state.files.close_tail()?;
+        }
+        let (records, (disk, dir)) = (state.index.records_in(segment), state.files.place());
+        drop(state);
+        // What has replaced blocks behind the last intact one must be durable before their remains go.
+        self.sync_files()?;
+        let old = old.map(|file| salvage::load(&*file, file.len()?)).transpose()?.unwrap_or_default();
+        let head = Head::new(segment).map_err(|source| LedgerError::Io { path: dir.join(NEW), source })?;
+        let written = write(&*disk, head, (&old, gaps), &records, given).inspect_err(|_| drop(disk.remove(NEW)))?;
+
+        let mut state = self.state();
+        summary::forget(&*disk, segment)?;
+        disk.rename(NEW, &segment::segment_name(segment))?;
+        state.files.replace(segment, written.len);
+        written.places.iter().for_each(|(kind, number, place)| state.index.relocate(*kind, *number, *place));
+        let mut flaws = self.flaws();
+        let is_elsewhere = |number: u64| {
+            let is_damaged = |place: &Position| {
+                let gaps = flaws.files.get(&place.segment).map_or(&[][..], |flaw| &flaw.gaps);
+                place.len == 0 || gaps.iter().any(|gap| gap.contains(&place.offset.into()))
+            };
+            places(&state, number).iter().any(|place| place.segment != segment && is_damaged(place))
+        };
+        let lost = records.iter().map(|(_, number, _)| *number).filter(|number| flaws.lost.contains(number));
+        let whole: Vec<u64> = lost.filter(|number| !is_elsewhere(*number)).collect();
+        whole.iter().for_each(|number| _ = flaws.lost.remove(number));
+        flaws.lost.extend(&written.lost);
+        if written.lost.is_empty() {
+            flaws.clear(|other| other == segment);
+        } else if let Some(flaw) = flaws.files.get_mut(&segment) {
+            flaw.gaps = vec![written.gap];
+        }
+        drop((flaws, state));
+        disk.sync_names()?;
+        if written.lost.is_empty() {
+            tracing::info!("{} is whole again", dir.join(segment::segment_name(segment)).display());
+            if let Err(error) = written.summary.store(&*disk, &written.head, written.len) {
+                tracing::debug!(%error, segment, "the next start reads this segment again");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes these records of the old segment, or their replacements, to the file [`NEW`], and syncs it.
+fn write(
+    disk: &dyn Disk,
+    head: Head,
+    (old, gaps): (&[u8], &[Range<u64>]),
+    records: &[(Kind, u64, Position)],
+    given: &Replacements,
+) -> Result<Rewritten, LedgerError> {
+    disk.remove(NEW)?;
+    let file = disk.create(NEW)?;
+    let (places, summary, lost) = (Vec::new(), Summary::default(), BTreeSet::new());
+    let mut new = Rewritten { head, len: HEAD_BYTES as u64, places, summary, lost, gap: 0..0 };
+    let part =
+        |range: &Range<u64>| old.get(range.start as usize..old.len().min(range.end as usize)).unwrap_or_default();
+    for &(kind, number, place) in records {
+        let stored = part(&place.range());
+        let (record, len) = match (segment::parse(stored), given.get(&number)) {
+            (Ok((record, len)), _) if (record.kind, record.number) == (kind, number) => {
+                new.head.is_packed |= segment::is_packed(stored);
+                file.write_at(new.len, &stored[..len])?;
+                (record, len)
+            }
+            (_, Some(block)) => {
+                let payload = if kind == Kind::Block { block.encoded() } else { certificate_of(block)? };
+                let len = segment::write_record(&*file, new.len, kind as u8, number, &payload)?;
+                (Record { kind, number, payload }, len)
+            }
+            _ => {
+                new.lost.insert(number);
+                new.places.push((kind, number, Position::lost(head.number)));
+                continue;
+            }
+        };
+        let too_large = |_| LedgerError::Io { path: NEW.into(), source: std::io::ErrorKind::FileTooLarge.into() };
+        let place = Position { segment: head.number, offset: new.len.try_into().map_err(too_large)?, len: len as u32 };
+        new.summary.note(&record, place);
+        new.places.push((kind, number, place));
+        new.len += len as u64;
+    }
+    if !new.lost.is_empty() {
+        new.gap = append_remains(&*file, new.len, gaps.iter().map(part))?;
+        new.len = new.gap.end;
+    }
+    file.write_at(0, &new.head.encode())?;
+    file.sync()?;
+    Ok(new)
+}
+
+/// Zeros before and behind them keep them from passing for records.
+fn append_remains<'a>(
+    file: &dyn DiskFile,
+    start: u64,
+    remains: impl Iterator<Item = &'a [u8]>,
+) -> Result<Range<u64>, LedgerError> {
+    let (zeros, mut end) = (&[0; RECORD_OVERHEAD_BYTES][..], start);
+    for bytes in std::iter::once(zeros).chain(remains).chain([zeros]) {
+        file.write_at(end, bytes)?;
+        end += bytes.len() as u64;
+    }
+    Ok(start..end)
+}
+
+/// The name of a segment until it is complete.
+pub(super) const NEW: &str = "repair.new";

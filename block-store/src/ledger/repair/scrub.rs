@@ -1,0 +1,161 @@
+//! Reads the files of an open ledger round and round, so that damage is found before a reader meets it.
+//!
+//! It goes past the ledger's cache and its open files, and leaves nothing in the page cache.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::salvage::{self, Salvage};
+use crate::ledger::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES};
+use crate::ledger::{Ledger, LedgerError, summary};
+
+/// How far the reading of one ledger has come.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Scrub {
+    /// Files are taken in a circle, from this one. The base follows the last segment.
+    start: u32,
+    /// How many of them are done.
+    done: u32,
+    /// The segment that is being read, the salt that tells it from its replacement, and the offset of its next record.
+    within: Option<(u32, [u8; segment::SALT_BYTES], u64)>,
+}
+
+impl Scrub {
+    /// A round that begins with a file of chance, so that a node which restarts often still reads them all.
+    #[must_use]
+    pub fn begin() -> Self {
+        let mut start = [0; 2];
+        // Any number will do.
+        let _ = aws_lc_rs::rand::fill(&mut start);
+        Self { start: u16::from_be_bytes(start).into(), done: 0, within: None }
+    }
+
+    /// Reads these ledgers at this pace, for ever. They take turns, so a large one holds up no other.
+    pub async fn run(ledgers: impl Fn() -> Vec<Arc<Ledger>>, bytes_per_second: u64) {
+        // Each with the time at which its round has begun, or will.
+        let mut rounds: Vec<(Weak<Ledger>, Self, Instant)> = Vec::new();
+        if bytes_per_second == 0 {
+            return;
+        }
+        loop {
+            let turn = Instant::now();
+            rounds.retain(|(ledger, ..)| ledger.strong_count() > 0);
+            let known: BTreeSet<usize> = rounds.iter().map(|(ledger, ..)| ledger.as_ptr().addr()).collect();
+            let new = ledgers().into_iter().filter(|ledger| !known.contains(&Arc::as_ptr(ledger).addr()));
+            rounds.extend(new.map(|ledger| (Arc::downgrade(&ledger), Self::begin(), turn + FIRST_ROUND_AFTER)));
+            let mut is_idle = true;
+            for (ledger, scrub, begin) in rounds.iter_mut().filter(|(.., begin)| *begin <= turn) {
+                let (Some(ledger), mut next) = (ledger.upgrade(), *scrub) else { continue };
+                let step = tokio::task::spawn_blocking(move || (ledger.scrub(&mut next, STEP_BYTES), next));
+                let Ok((read, next)) = step.await else { return };
+                let read = read.inspect_err(|error| tracing::warn!(%error, "a ledger cannot be checked for damage"));
+                let Some(bytes) = read.ok().flatten() else {
+                    (*scrub, *begin) = (Self::begin(), Instant::now() + ROUND_PAUSE);
+                    continue;
+                };
+                (*scrub, is_idle) = (next, false);
+                sleep(Duration::from_secs_f64(bytes.max(STEP_BYTES_MIN) as f64 / bytes_per_second as f64)).await;
+            }
+            if is_idle {
+                sleep(IDLE_PAUSE).await;
+            }
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Ledger {
+    /// Verifies about so many further bytes. Returns how many it has read, or `None` when the round is over. What it
+    /// finds is in the [report](Ledger::damage_report).
+    pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Result<Option<u64>, LedgerError> {
+        let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state();
+        let (first, (last, _), (disk, _)) = (state.files.first_segment(), state.files.tail(), state.files.place());
+        let count = last - first + 1 + u32::from(state.index.first() > 0);
+        let next = Some(first + (scrub.start + scrub.done) % count).filter(|next| *next <= last);
+        let segment = scrub.within.map_or(next.unwrap_or(BASE_SEGMENT), |(segment, ..)| segment);
+        let len = state.files.len_of(segment);
+        drop(state);
+        if scrub.done >= count {
+            return Ok(None);
+        }
+        let (within, mut read) = (scrub.within.take(), 0);
+        let mut is_sound = || {
+            let file = disk.open(&name(segment)).ok()?;
+            let len = len.or_else(|| file.len().ok())?;
+            let head = segment::read_head(&*file).ok()?.ok()?;
+            let from = within.filter(|(_, salt, _)| *salt == head.salt).map_or(HEAD_BYTES as u64, |(.., at)| at);
+            let mut scanner = segment::scanner_from(Arc::clone(&file), from, len);
+            while read < bytes_max && scanner.next().ok()?.is_some() {
+                read = scanner.offset() - from;
+            }
+            // Readers that keep up, and a start after a failed sync, count on the cached end of the last segment.
+            if segment != last {
+                file.release(0..scanner.offset());
+            }
+            scrub.within = Some((segment, head.salt, scanner.offset())).filter(|(.., at)| *at < len);
+            Some(())
+        };
+        if segment >= first && is_sound().is_none() {
+            read += self.examine(segment, len)?;
+        }
+        scrub.done += u32::from(scrub.within.is_none());
+        Ok(Some(read))
+    }
+}
+
+impl Ledger {
+    /// Notes all damage of a file that should have so many bytes, and returns how many it has read.
+    fn examine(&self, segment: u32, len: Option<u64>) -> Result<u64, LedgerError> {
+        let (disk, dir) = self.state().files.place();
+        let path = dir.join(name(segment));
+        let file = match disk.open(&name(segment)).map_err(LedgerError::from) {
+            Err(error) if error.is_damage() => None,
+            file => Some(file?),
+        };
+        let mut bytes = Vec::new();
+        if let Some(file) = &file {
+            bytes = salvage::load(&**file, file.len()?.min(len.unwrap_or(u64::MAX)))?;
+        }
+        let salvage = Salvage::of(&mut bytes, segment, &path)?;
+        if let Some(file) = &file {
+            self.flaws().set_back(&**file, &path, &salvage.corrected)?;
+        }
+        let (read, what) = (bytes.len() as u64, "the file ends too early");
+        let too_short = LedgerError::Damaged { file: path.clone(), offset: read, what };
+        let named = salvage.head.ok().filter(|_| segment == BASE_SEGMENT).map_or(segment, |head| head.number);
+        let flaw = salvage.flaw(named, &path).or_else(|| (Some(read) < len).then(|| too_short.to_string()));
+        let Some(flaw) = flaw else { return Ok(read) };
+        let mut records = self.state().index.records_in(segment);
+        records.retain(|(.., place)| {
+            let (stored, is_later) =
+                (bytes.get(place.offset as usize..), len.is_some_and(|len| place.range().end > len));
+            !is_later && (place.len == 0 || segment::parse(stored.unwrap_or_default()).is_err())
+        });
+        let mut flaws = self.flaws();
+        flaws.note(segment, flaw).gaps = salvage.gaps;
+        flaws.lost.extend(records.iter().map(|(_, number, _)| *number));
+        summary::forget(&*disk, segment)?;
+        Ok(read)
+    }
+}
+
+fn name(segment: u32) -> String {
+    if segment == BASE_SEGMENT { BASE_NAME.to_owned() } else { segment::segment_name(segment) }
+}
+
+/// What one step reads, and what it counts for at least: opening a file has its price too.
+const STEP_BYTES: u64 = 4 << 20;
+const STEP_BYTES_MIN: u64 = 64 << 10;
+
+/// A start has other uses for the disk.
+const FIRST_ROUND_AFTER: Duration = Duration::from_secs(5);
+
+/// Between two rounds over one ledger.
+const ROUND_PAUSE: Duration = Duration::from_secs(20);
+
+const IDLE_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,289 @@
+//! Repair: damage costs what it has hit and no more, and a repaired ledger is one that never was damaged.
+
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use replica_host::disk::{Disk as _, MemDisk};
+
+use super::chain::{follow, make};
+use super::pruning::{HEIGHT, OPTIONS, grow, open, whole};
+use crate::ledger::segment::{self, BASE_NAME, HEAD_BYTES, Kind, Position, segment_name};
+use crate::ledger::{Ledger, LedgerError, Scrub};
+
+/// Who meets the damage first.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Finder {
+    Start,
+    Reader,
+    Scrub,
+}
+
+const FINDERS: [Finder; 3] = [Finder::Start, Finder::Reader, Finder::Scrub];
+
+/// A copy of the disk, and a ledger on it that has met this damage.
+fn damaged(sound: &MemDisk, finder: Finder, damage: impl FnOnce(&MemDisk)) -> (MemDisk, Ledger) {
+    let disk = sound.duplicate();
+    if finder == Finder::Start {
+        damage(&disk);
+        disk.list().unwrap().iter().filter(|name| name.ends_with(".idx")).for_each(|it| disk.remove(it).unwrap());
+        let disk = disk.duplicate();
+        let ledger = mending(&disk);
+        return (disk, ledger);
+    }
+    let ledger = mending(&disk);
+    damage(&disk);
+    if finder == Finder::Reader {
+        blocks(&ledger);
+    } else {
+        let mut scrub = Scrub::begin();
+        while ledger.scrub(&mut scrub, 5_000).unwrap().is_some() {}
+    }
+    (disk, ledger)
+}
+
+fn mending(disk: &MemDisk) -> Ledger {
+    Ledger::open_mending_on(Arc::new(disk.clone()), Path::new("ledger"), OPTIONS).unwrap()
+}
+
+fn blocks(ledger: &Ledger) -> Vec<Option<Bytes>> {
+    (0..ledger.height()).map(|number| ledger.read_if_intact(number).unwrap().map(|it| it.encoded())).collect()
+}
+
+fn given(truth: &[Option<Bytes>], numbers: Range<u64>) -> Vec<Bytes> {
+    numbers.map(|number| truth[number as usize].clone().unwrap()).collect()
+}
+
+fn place(ledger: &Ledger, number: u64) -> Position {
+    ledger.state().index.find(number).unwrap().block
+}
+
+fn flip(disk: &MemDisk, name: &str, offset: u64, mask: u8) {
+    let byte = disk.content(name).unwrap()[offset as usize];
+    disk.open(name).unwrap().write_at(offset, &[byte ^ mask]).unwrap();
+}
+
+fn zero(disk: &MemDisk, name: &str, bytes: Range<u64>) {
+    let file = disk.open(name).unwrap();
+    file.write_at(bytes.start, &vec![0; (bytes.end.min(file.len().unwrap()) - bytes.start) as usize]).unwrap();
+}
+
+/// Destroys the head of a block's record, and with it the way to the next one.
+fn destroy(disk: &MemDisk, place: Position) {
+    zero(disk, &segment_name(place.segment), place.offset.into()..u64::from(place.offset) + 100);
+}
+
+/// Repairs the ledger, which the code without repair must then read whole.
+fn must_heal(disk: &MemDisk, ledger: Ledger, truth: &[Option<Bytes>]) {
+    ledger.lost().into_iter().for_each(|run| ledger.mend(&given(truth, run)).unwrap());
+    ledger.mend_files().unwrap();
+    assert_eq!((ledger.damage_report().damage, ledger.lost()), (None, Vec::new()));
+    assert!(blocks(&ledger) == truth && ledger.certified_height() == HEIGHT);
+    drop(ledger);
+    disk.crash();
+    assert!(blocks(&open(disk)) == truth);
+    let thorough = Ledger::open_thoroughly(Arc::new(disk.clone()), Path::new("ledger")).unwrap();
+    assert_eq!(thorough.damage_report(), Default::default());
+}
+
+#[test]
+fn one_changed_bit_is_set_back_wherever_it_is_and_whoever_finds_it() {
+    let (sound, ledger) = whole();
+    ledger.prune(20, b"statement").unwrap();
+    let (truth, last) = (blocks(&ledger), place(&ledger, HEIGHT - 1));
+    let (middle, certificate) = (place(&ledger, 25), ledger.state().index.find(25).unwrap().certificate.unwrap());
+    let mut bits = Vec::new();
+    for record in [middle, certificate, last] {
+        let (name, bytes) = (segment_name(record.segment), record.range());
+        bits.extend([0, 1, 2, 3, 4, 7, 8, 16, 20].map(|at| (name.clone(), bytes.start + at)));
+        bits.push((name, bytes.end - 1));
+    }
+    bits.extend([0, 11, 15, 20, 35].map(|at| (segment_name(middle.segment), at)));
+    let base_bytes = sound.content(BASE_NAME).unwrap().len() as u64;
+    bits.extend([15, 500, base_bytes - 1].map(|at| (BASE_NAME.to_owned(), at)));
+    for (at, (name, offset)) in bits.iter().enumerate() {
+        for finder in FINDERS {
+            let (disk, ledger) = damaged(&sound, finder, |disk| flip(disk, name, *offset, 1 << (at % 8)));
+            assert!(blocks(&ledger) == truth, "{name} {offset} {finder:?}");
+            let report = ledger.damage_report();
+            let is_unread = finder == Finder::Reader && (*offset < HEAD_BYTES as u64 || *offset == base_bytes - 1);
+            assert_eq!((report.damage, report.repairs), (None, u64::from(!is_unread)), "{name} {offset} {finder:?}");
+            assert!(is_unread || disk.content(name) == sound.content(name));
+        }
+    }
+}
+
+#[test]
+fn wider_damage_costs_the_blocks_that_it_hits_until_they_are_given_back() {
+    let (sound, ledger) = whole();
+    let truth = blocks(&ledger);
+    for hit in [&[3][..], &[0], &[30], &[3, 4], &[12, 14, 22], &[HEIGHT - 2]] {
+        for finder in FINDERS {
+            let (disk, found) =
+                damaged(&sound, finder, |disk| hit.iter().for_each(|it| destroy(disk, place(&ledger, *it))));
+            assert_eq!(found.lost().into_iter().flatten().collect::<Vec<_>>(), hit, "{finder:?}");
+            assert_eq!((found.certified_height(), found.tip()), (HEIGHT, ledger.tip()));
+            let rest = (0..).zip(&truth).map(|(number, block)| block.clone().filter(|_| !hit.contains(&number)));
+            assert!(blocks(&found) == rest.collect::<Vec<_>>(), "{hit:?} {finder:?}");
+            must_heal(&disk, found, &truth);
+        }
+    }
+}
+
+#[test]
+fn a_zeroed_sector_a_short_file_and_missing_files_cost_no_block_of_another_file() {
+    let (sound, ledger) = whole();
+    let (truth, segment) = (blocks(&ledger), place(&ledger, 12).segment);
+    let (name, boundary) = (segment_name(segment), place(&ledger, 12).range().end);
+    let harms: [&dyn Fn(&MemDisk); 7] = [
+        &|disk| zero(disk, &name, 0..4096),
+        &|disk| zero(disk, &name, boundary..boundary + 30),
+        &|disk| zero(disk, &name, boundary - 256..boundary + 256),
+        &|disk| disk.open(&name).unwrap().truncate(boundary).unwrap(),
+        &|disk| disk.open(&name).unwrap().truncate(5_000).unwrap(),
+        &|disk| disk.remove(&name).unwrap(),
+        &|disk| [segment, segment + 1].iter().for_each(|it| disk.remove(&segment_name(*it)).unwrap()),
+    ];
+    for (at, harm) in harms.into_iter().enumerate() {
+        for finder in FINDERS {
+            let (disk, found) = damaged(&sound, finder, harm);
+            assert!(found.damage_report().damage.is_some(), "{at} {finder:?}");
+            let is_near = |number| (segment..=segment + u32::from(at == 6)).contains(&place(&ledger, number).segment);
+            assert!(found.lost().into_iter().flatten().all(|it| is_near(it) || is_near(it + 1)), "{at} {finder:?}");
+            assert_eq!(found.certified_height(), HEIGHT, "{at} {finder:?}");
+            must_heal(&disk, found, &truth);
+        }
+    }
+}
+
+#[test]
+fn a_block_that_nobody_gives_back_stays_lost_across_other_repairs_and_starts_until_it_is_pruned() {
+    let (sound, ledger) = whole();
+    let (truth, places) = (blocks(&ledger), [11, 13].map(|number| place(&ledger, number)));
+    assert_eq!(places[0].segment, places[1].segment);
+    let (disk, found) = damaged(&sound, Finder::Reader, |disk| places.iter().for_each(|it| destroy(disk, *it)));
+    found.mend(&given(&truth, 13..14)).unwrap();
+    found.mend_files().unwrap();
+    grow(&found, HEIGHT + 5);
+    drop(found);
+    let found = mending(&disk);
+    assert!(found.damage_report().damage.unwrap().starts_with("block 11 cannot be read: ledger/blocks-"));
+    assert_eq!(blocks(&found).iter().flatten().count() as u64, HEIGHT + 4);
+    assert_eq!(found.header_hash(11).unwrap(), ledger.header_hash(11).unwrap());
+    found.prune(13, b"").unwrap();
+    found.mend_files().unwrap();
+    assert_eq!(found.damage_report().damage, None);
+    drop(found);
+    assert!(blocks(&open(&disk))[12..HEIGHT as usize] == truth[12..]);
+}
+
+#[test]
+fn damage_at_the_end_is_reported_until_the_chain_goes_on() {
+    let (sound, ledger) = whole();
+    // The statement that the last block was durable must lie in its own file.
+    grow(&ledger, HEIGHT + 1);
+    let (truth, last) = (blocks(&ledger), place(&ledger, HEIGHT));
+    let (disk, found) = damaged(&sound, Finder::Start, |disk| destroy(disk, last));
+    found.mend_files().unwrap();
+    assert!(found.damage_report().damage.unwrap().starts_with("blocks from 40 on may be lost"));
+    grow(&found, HEIGHT + 1);
+    drop(found);
+    let found = mending(&disk);
+    found.mend_files().unwrap();
+    assert!(found.damage_report().damage.is_none() && blocks(&open(&disk)) == truth);
+}
+
+#[test]
+fn another_block_replaces_none() {
+    let (sound, ledger) = whole();
+    let (_, found) = damaged(&sound, Finder::Start, |disk| destroy(disk, place(&ledger, 3)));
+    let other = make(3, &ledger.header_hash(2).unwrap().unwrap(), vec![Bytes::from_static(b"other")]);
+    let mut other_data = ledger.read(3).unwrap().unwrap().encoded().to_vec();
+    other_data[1_000] ^= 1;
+    for wrong in [other, other_data.into()] {
+        assert!(matches!(found.mend(&[wrong]), Err(LedgerError::Fork { number: 3 })));
+    }
+    assert_eq!(found.damage_report().lost, 1);
+}
+
+#[test]
+fn an_envelope_that_looks_like_a_record_is_not_taken_for_one() {
+    let (sound, ledger) = whole();
+    let (tip, scratch) = (ledger.tip().unwrap(), MemDisk::default());
+    let forged = make(HEIGHT, &tip.header_hash, vec![Bytes::from_static(b"forged")]);
+    segment::write_record(&*scratch.create("it").unwrap(), 0, Kind::Block as u8, HEIGHT, &forged).unwrap();
+    let envelope = [vec![1; 200], scratch.content("it").unwrap()].concat();
+    ledger.append(HEIGHT, make(HEIGHT, &tip.header_hash, vec![envelope.into()])).unwrap();
+    ledger.append(HEIGHT + 1, follow(&ledger, 10)).unwrap();
+    ledger.sync().unwrap();
+    let (_, found) = damaged(&sound, Finder::Start, |disk| destroy(disk, place(&ledger, HEIGHT)));
+    assert_eq!((found.damage_report().lost, found.tip()), (1, ledger.tip()));
+    assert!(found.read(HEIGHT).is_err());
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_repair_loses_nothing_more() {
+    let (sound, ledger) = whole();
+    let truth = blocks(&ledger);
+    for hit in [12, HEIGHT - 2] {
+        for steps in 0.. {
+            let (disk, found) = damaged(&sound, Finder::Start, |disk| destroy(disk, place(&ledger, hit)));
+            disk.fail_after(steps, ErrorKind::StorageFull);
+            let is_done = found.mend(&given(&truth, hit..hit + 1)).is_ok();
+            assert!(blocks(&found).iter().flatten().count() as u64 >= HEIGHT - 1);
+            drop(found);
+            let mut is_kept = steps % 2 == 0;
+            disk.crash_torn(&mut |_| {
+                is_kept = !is_kept;
+                is_kept
+            });
+            disk.heal();
+            let found = mending(&disk);
+            assert!(blocks(&found).iter().flatten().count() as u64 >= HEIGHT - u64::from(!is_done), "{hit} {steps}");
+            must_heal(&disk, found, &truth);
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_or_missing_base_costs_no_later_block() {
+    let (sound, ledger) = whole();
+    let truth = blocks(&ledger);
+    ledger.prune(20, b"").unwrap();
+    let harms: [&dyn Fn(&MemDisk); 3] = [
+        &|disk| zero(disk, BASE_NAME, 0..4096),
+        &|disk| disk.open(BASE_NAME).unwrap().truncate(30_000).unwrap(),
+        &|disk| disk.remove(BASE_NAME).unwrap(),
+    ];
+    for (at, harm) in harms.into_iter().enumerate() {
+        for finder in [Finder::Start, Finder::Scrub] {
+            let (disk, found) = damaged(&sound, finder, harm);
+            assert!(blocks(&found)[20..] == truth[20..], "{at} {finder:?}");
+            let first = found.first_after_repair().unwrap();
+            found.begin_after(&given(&truth, 0..first), b"").unwrap();
+            assert_eq!(found.damage_report().damage, None);
+            drop(found);
+            assert!(blocks(&open(&disk))[19..] == truth[19..] && open(&disk).kept().starts_with(&[0, 6, 7, 8]));
+        }
+    }
+}
+
+#[test]
+fn blocks_that_an_earlier_release_has_set_aside_are_named_and_taken_back() {
+    let (disk, ledger) = whole();
+    let (truth, hit) = (blocks(&ledger), place(&ledger, 12));
+    drop(ledger);
+    flip(&disk, &segment_name(hit.segment), hit.range().end - 500, 1);
+    crate::ledger::summary::forget(&disk, hit.segment).unwrap();
+    drop(Ledger::open_front_on(Arc::new(disk.clone()), Path::new("ledger"), OPTIONS).unwrap());
+    let ledger = mending(&disk);
+    assert_eq!(ledger.only_set_aside().unwrap(), Some(Some("blocks 12 to 39".to_owned())));
+    ledger.take_back_set_aside().unwrap();
+    assert!(blocks(&ledger) == truth && ledger.certified_height() == HEIGHT);
+    assert_eq!(ledger.only_set_aside().unwrap(), Some(None));
+}

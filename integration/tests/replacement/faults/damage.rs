@@ -1,0 +1,254 @@
+//! Bits flip and sectors are zeroed in the files of nodes and frontends (docs/backup-and-recovery.md#damaged-files).
+//!
+//! The damage costs what it has hit and no more. It is found, reported, and repaired wherever somebody has the bytes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use block_store::ledger::Ledger;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use integration::material::{self, Cutting};
+use integration::site::wait_until;
+use integration::standalone::StandaloneFrontend;
+use integration::{binary, client};
+use nix::sys::signal::Signal;
+use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
+use prost::Message as _;
+
+use crate::admin::{get, join};
+use crate::faults::disks::metric;
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_node_runs() {
+    let (mut orderers, mut sent) = four_with_blocks().await;
+    let mut frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
+    let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    sent.extend(order_blocks(&orderers, 1, 10).await);
+    let height = orderers.check_chain(&sent).await;
+
+    // Nobody reads the block, so only the scrub can find it.
+    zero_in(&first_file(&orderers, 2), &sent[2]);
+    wait_until("the block is back", async || Ok(of_channel(&orderers, 2, "ordering_ledger_repairs").await == 1.0))
+        .await
+        .unwrap();
+    assert_eq!(of_channel(&orderers, 2, "ordering_ledger_damaged").await, 0.0);
+
+    // The channel cannot be taken up without its newest configuration, and block 0 is hit too.
+    orderers.stop(3, Signal::SIGTERM).await;
+    assert!(verify(&orderers, 3).unwrap().contains("checkpoints are intact"));
+    for block in [&config[..], &orderers.genesis] {
+        zero_in(&first_file(&orderers, 3), &Block::decode(block).unwrap().entries()[0][..200]);
+    }
+    let (before, findings) = (contents(&orderers.folder(3)), verify(&orderers, 3).unwrap_err());
+    assert!(findings.contains("blocks 0, 11 cannot be read") && before == contents(&orderers.folder(3)), "{findings}");
+    orderers.start_again(3).await;
+    assert!(verify(&orderers, 3).unwrap_err().contains("stop the node"));
+    sent.extend(order_blocks(&orderers, 3, 1).await);
+    orderers.check_chain(&sent).await;
+    orderers.stop(3, Signal::SIGTERM).await;
+    verify(&orderers, 3).unwrap();
+
+    // A frontend gets its blocks back when it starts.
+    wait_until("the frontend has the blocks", async || Ok(frontend.height().await > height)).await.unwrap();
+    let file = frontend.file(&format!("data/channels/{CHANNEL}/blocks-000000.seg"));
+    let complains = async |frontend: &StandaloneFrontend| frontend.status().await.map(|it| it.complaints.join(""));
+    zero_in(&file, &sent[2]);
+    wait_until("it complains", async || Ok(complains(&frontend).await?.contains("block 3 cannot"))).await.unwrap();
+    frontend.restart().unwrap();
+    wait_until("it is back", async || Ok(frontend.is_open(1).await)).await.unwrap();
+    client::blocks(&frontend.endpoints().unwrap()[0], &orderers.user, height).await.unwrap();
+    assert_eq!(complains(&frontend).await.unwrap(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_has_spared() {
+    let (mut orderers, mut sent) = four_with_blocks().await;
+    orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    sent.extend(order_blocks(&orderers, 1, 10).await);
+    let height = orderers.check_chain(&sent).await;
+    for id in 1..=4 {
+        orderers.stop(id, Signal::SIGTERM).await;
+    }
+    for id in 2..=4 {
+        drop_below(&ledger_dir(&orderers, id), 14);
+    }
+    flip_in(&first_file(&orderers, 1), &sent[2]);
+    zero_in(&first_file(&orderers, 1), &sent[5]);
+    // Node 2 has lost what it kept below its first block, and node 3 a checkpoint.
+    let base = ledger_dir(&orderers, 2).join("pruned");
+    fs::write(&base, &fs::read(&base).unwrap()[..1_000]).unwrap();
+    let checkpoints = contents(&orderers.data(3)).into_iter().filter(|(path, _)| is_state(path));
+    let (file, state) = checkpoints.last().unwrap();
+    flip_in(&file, &state);
+    assert!(verify(&orderers, 3).unwrap_err().contains("FAILED: checkpoint"));
+    for id in [3, 4, 1, 2] {
+        orderers.start_again(id).await;
+    }
+    assert_eq!(journal_is_damaged(&orderers, 3).await, Some(true));
+
+    order_blocks(&orderers, 1, 20).await;
+    assert_eq!(unreadable(&orderers, 1, height).await, [6]);
+    assert_eq!(of_channel(&orderers, 1, "ordering_ledger_damaged").await, 1.0);
+    let says_why = async || {
+        let damage = orderers.section(1, "damage").await.to_string();
+        Ok(damage.contains("block 6 cannot be read") && damage.contains("no other orderer gives block 6"))
+    };
+    wait_until("node 1 says which block is lost", says_why).await.unwrap();
+    let is_replaced = async || Ok(journal_is_damaged(&orderers, 3).await == Some(false));
+    wait_until("node 3 has new checkpoints", is_replaced).await.unwrap();
+    order_blocks(&orderers, 2, 1).await;
+    assert_eq!(of_channel(&orderers, 2, "ordering_ledger_damaged").await, 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    orderers.start_again(1).await;
+    let port = orderers.address(1).rsplit(':').next().unwrap().parse().unwrap();
+    for channel in [CHANNEL, SECOND] {
+        let cutting = Cutting { message_count_max: 1, ..Cutting::default() };
+        let genesis = material::genesis_of(channel, port, &cutting, &[1]).unwrap();
+        assert_eq!(join(orderers.admin(1), &genesis).await.status, 201);
+    }
+    let (user, id) = (orderers.keys.user(), ChannelId::new(SECOND).unwrap());
+    let second = EnvelopeFactory::load(id, &user.0, user.1).unwrap();
+    let sent = order_blocks(&orderers, 1, 20).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    flip_in(&first_file(&orderers, 1), &sent[2]);
+    flip_in(&first_file(&orderers, 1), &sent[19]);
+    let mut journals = contents(&orderers.folder(1)).into_keys();
+    flip_in(&journals.rfind(|path| path.extension().is_some_and(|it| it == "log")).unwrap(), &sent[19]);
+    zero_in(&first_file(&orderers, 1), &sent[5]);
+
+    orderers.start_again(1).await;
+    order_blocks(&orderers, 1, 10).await;
+    orderers.order_from(&second, 1, (1, 10)).await;
+    assert_eq!(unreadable(&orderers, 1, 31).await, [6]);
+    assert_eq!(of_channel(&orderers, 1, "ordering_ledger_damaged").await, 1.0);
+
+    // Without its newest blocks, that channel alone fails.
+    orderers.stop(1, Signal::SIGTERM).await;
+    fs::remove_file(ledger_dir(&orderers, 1).join("blocks-000001.seg")).unwrap();
+    let whole = fs::read(first_file(&orderers, 1)).unwrap();
+    fs::write(first_file(&orderers, 1), &whole[..find(&whole, &sent[9])]).unwrap();
+    orderers.start_again(1).await;
+    orderers.wait_for_relation(1, "consenter", "failed").await;
+    let told = get(orderers.operations(1), "/status.json").await.text();
+    assert!(told.contains("its ledger holds 10 blocks") && told.contains("restore the ledger from a backup"), "{told}");
+    orderers.order_from(&second, 1, (1, 10)).await;
+}
+
+/// A start compares only the blocks behind the newest checkpoint, so checkpoints are frequent.
+async fn four_with_blocks() -> (Orderers, Vec<Bytes>) {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    let orderers = orderers.started().await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    let sent = order_blocks(&orderers, 1, 10).await;
+    (orderers, sent)
+}
+
+/// One envelope for each block and decision.
+async fn order_blocks(orderers: &Orderers, id: u16, count: usize) -> Vec<Bytes> {
+    let mut sent = Vec::new();
+    for _ in 0..count {
+        orderers.wait_for_relation(id, "consenter", "active").await;
+        let height = orderers.info(id).await["height"].as_u64();
+        sent.extend(orderers.order(id, 1).await);
+        wait_until("a block", async || Ok(orderers.info(id).await["height"].as_u64() > height)).await.unwrap();
+    }
+    sent
+}
+
+async fn unreadable(orderers: &Orderers, id: u16, height: u64) -> Vec<u64> {
+    let (connection, mut numbers) = (orderers.endpoint(id).connect().await.unwrap(), Vec::new());
+    for number in 0..height {
+        let read =
+            async { DeliverClient::open(&connection, &orderers.user, Seek::range(number, number)).await?.next().await };
+        numbers.extend(read.await.is_err().then_some(number));
+    }
+    numbers
+}
+
+async fn of_channel(orderers: &Orderers, id: u16, family: &str) -> f64 {
+    metric(orderers, id, &format!("{family}{{channel=\"{CHANNEL}\"}}")).await
+}
+
+async fn journal_is_damaged(orderers: &Orderers, id: u16) -> Option<bool> {
+    let text = get(orderers.operations(id), "/metrics").await.text();
+    let samples: Vec<_> = text.lines().filter(|line| line.starts_with("ordering_journal_damaged{")).collect();
+    (samples.len() == 1).then(|| samples[0].ends_with(" 1"))
+}
+
+/// What `orderer verify` prints under a node's configuration, by its exit code.
+fn verify(orderers: &Orderers, id: u16) -> Result<String, String> {
+    let mut command = Command::new(binary::orderer().unwrap());
+    let output = command.arg("verify").env_clear().envs(orderers.environment(id)).output().unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let of = |path: PathBuf| match path.is_dir() {
+        true => contents(&path),
+        false => fs::read(&path).map(|bytes| (path, bytes)).into_iter().collect(),
+    };
+    paths.flat_map(of).collect()
+}
+
+fn is_state(path: &Path) -> bool {
+    path.file_name().unwrap().to_string_lossy().starts_with("checkpoint-")
+}
+
+/// Prunes a ledger as if the first block began a file. The node's own command would need 65,536 envelopes.
+fn drop_below(dir: &Path, first: usize) {
+    let ledger = Ledger::open(dir).unwrap();
+    let blocks: Vec<_> = (0..ledger.height()).map(|number| ledger.read(number).unwrap().unwrap().encoded()).collect();
+    drop(ledger);
+    fs::remove_dir_all(dir).unwrap();
+    let ledger = Ledger::open(dir).unwrap();
+    ledger.begin_after(&blocks[..first], b"{}").unwrap();
+    for (number, block) in (0..).zip(&blocks).skip(first) {
+        ledger.append(number, block.clone()).unwrap();
+        ledger.certify(number, Block::decode(&block[..]).unwrap().metadata.unwrap().metadata.remove(0)).unwrap();
+    }
+}
+
+fn ledger_dir(orderers: &Orderers, id: u16) -> PathBuf {
+    orderers.data(id).join("ledger").join(CHANNEL)
+}
+
+fn first_file(orderers: &Orderers, id: u16) -> PathBuf {
+    ledger_dir(orderers, id).join("blocks-000000.seg")
+}
+
+/// Changes one bit in the middle of these bytes of a file.
+fn flip_in(file: &Path, bytes: &[u8]) {
+    overwrite(file, bytes, &[bytes[bytes.len() / 2] ^ 1]);
+}
+
+/// Destroys more of them than a checksum can restore.
+fn zero_in(file: &Path, bytes: &[u8]) {
+    overwrite(file, bytes, &[0; 64]);
+}
+
+fn overwrite(file: &Path, bytes: &[u8], new: &[u8]) {
+    let middle = find(&fs::read(file).unwrap(), bytes) + bytes.len() / 2;
+    fs::File::options().write(true).open(file).unwrap().write_all_at(new, middle as u64).unwrap();
+}
+
+fn find(content: &[u8], bytes: &[u8]) -> usize {
+    content.windows(bytes.len()).position(|window| window == bytes).expect("they are stored")
+}
+
+const SECOND: &str = "second";

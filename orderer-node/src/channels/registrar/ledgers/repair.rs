@@ -1,0 +1,299 @@
+//! Gets the lost blocks of a damaged ledger back from the channel's other orderers (docs/internals/damage.md).
+//!
+//! It asks over Deliver, whether this node orders the channel, follows it, or could not take it up for the damage.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::{config_of, last_config};
+use block_store::ledger::{DamageReport, Ledger, Tip};
+use block_store::limits::LEDGER_SEGMENT_BYTES;
+use bytes::Bytes;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::last_config_index;
+use futures::future::join_all;
+use prost::Message as _;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::kept_blocks::KeptBlocks;
+use super::late_start::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, witnesses};
+use super::{Change, statement};
+use crate::channels::participation::ConsensusRelation;
+use crate::channels::registrar::hosting::Arrival;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::move_detection::the_one;
+use crate::channels::registrar::sources::Source;
+use crate::channels::registrar::{Entry, Inner, Registrar};
+use crate::channels::verified_chain::VerifiedChain;
+use crate::client::{Content, Seek};
+
+/// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.
+#[derive(Debug, Default)]
+pub(in crate::channels::registrar) struct OpenLedgers(Mutex<BTreeMap<ChannelId, Arc<Ledger>>>);
+
+impl OpenLedgers {
+    pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Arc<Ledger>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Registrar {
+    /// The damage and the repairs of each channel's ledger, whatever this node's role in it is.
+    pub(crate) fn damage(&self) -> Vec<(ChannelId, DamageReport)> {
+        let report = |id: &ChannelId, entry: &Entry| match (self.0.open_ledgers.all().get(id), entry) {
+            (Some(ledger), _) => Some(ledger.damage_report()),
+            (None, Entry::Failed { why, .. }) if why.contains(REMEDY) => {
+                Some(DamageReport { damage: Some(why.clone()), ..DamageReport::default() })
+            }
+            (None, _) => None,
+        };
+        self.0.entries().iter().filter_map(|(id, entry)| Some((id.clone(), report(id, entry)?))).collect()
+    }
+}
+
+/// Ends when the ledger is whole, or closed.
+pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>) {
+    for attempt in 1_u32.. {
+        let (Some(inner), Some(ledger)) = (registrar.upgrade(), ledger.upgrade()) else { return };
+        if attempt == 1 {
+            ledger.note_obstacle("this node is repairing it".to_owned());
+        }
+        let before = ledger.damage_report();
+        let outcome = inner.repair(&id, &ledger).await;
+        let after = ledger.damage_report();
+        if (after.lost, after.repairs) != (before.lost, before.repairs) {
+            inner.take_up_again(&id, &ledger).await;
+        }
+        let Err(error) = outcome else { return };
+        ledger.note_obstacle(format!("this node keeps trying to repair it: {error:#}; {REMEDY}"));
+        if attempt.is_power_of_two() {
+            tracing::error!(channel = %id, damage = ledger.damage_report().damage, "the ledger cannot be repaired yet");
+        }
+        drop((inner, ledger));
+        sleep(PAUSE_MAX.min(Duration::from_secs(attempt.into()))).await;
+    }
+}
+
+impl Inner {
+    /// Tries each damaged part once, and returns the first failure.
+    async fn repair(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) -> anyhow::Result<()> {
+        let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let (join, config) = spawn_blocking(move || {
+            let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
+            let config = newest_intact_config(&read).filter(|it| it.sequence() > join.config.sequence());
+            let config = config.unwrap_or_else(|| join.config.clone());
+            anyhow::Ok((join, config))
+        })
+        .await??;
+        let (sources, mut outcome) = (self.other_orderers(&config), Ok(()));
+        if let Some(first) = ledger.first_after_repair() {
+            outcome = self.repair_base((id, ledger), first, (&join, &config), &sources).await;
+        }
+        // Lowest first: a config block must be back before the blocks under it can be verified.
+        for run in ledger.lost() {
+            outcome = outcome.and(self.repair_run((id, ledger), run, &sources).await);
+        }
+        outcome.and(self.change_ledger((id, ledger), Change::OldBlocks, |ledger| Ok(ledger.mend_files()?)).await)
+    }
+
+    async fn repair_run(
+        self: &Arc<Self>,
+        of: (&ChannelId, &Arc<Ledger>),
+        run: Range<u64>,
+        sources: &[Source],
+    ) -> anyhow::Result<()> {
+        let mut failures = Vec::new();
+        for source in sources {
+            let Err(error) = self.fetch_run(of, run.clone(), source).await else { return Ok(()) };
+            failures.push(format!("{}: {error:#}", source.name()));
+        }
+        // Those that have pruned the run's first blocks may still have its last ones.
+        let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
+        let mut later: Vec<_> = firsts.into_iter().zip(sources).filter_map(|(it, at)| Some((it.ok()?, at))).collect();
+        later.retain(|(first, _)| (run.start + 1..run.end).contains(first));
+        later.sort_by_key(|(first, _)| *first);
+        for (first, source) in later {
+            if self.fetch_run(of, first..run.end, source).await.is_ok() {
+                break;
+            }
+        }
+        ensure!(!failures.is_empty(), "the channel has no other orderer to fetch block {} from", run.start);
+        anyhow::bail!("no other orderer gives block {} ({})", run.start, failures.join("; "))
+    }
+
+    /// The headers come first: the block behind the run vouches for the last one, and each for the one before it.
+    async fn fetch_run(
+        self: &Arc<Self>,
+        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        run: Range<u64>,
+        source: &Source,
+    ) -> anyhow::Result<()> {
+        let (read, numbers) = (Arc::clone(ledger), run.clone());
+        let (mut chain, last_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
+        let seek = Seek::range(run.start, run.end - 1);
+        let mut blocks = source.open(seek.with_content(Content::HeadersWithSignatures), ANSWER_TIMEOUT).await?;
+        let mut hashes: Vec<[u8; 32]> = Vec::new();
+        for number in run.clone() {
+            let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
+            let header = block.and_then(|block| block.header).context("no block")?;
+            let is_linked = hashes.last().is_none_or(|hash| header.previous_hash == hash[..]);
+            ensure!(header.number == number && is_linked, "its block {number} does not follow the one before it");
+            hashes.push(header.hash());
+        }
+        ensure!(hashes.last() == Some(&last_hash), "its blocks do not lead to block {} here", run.end);
+
+        let _turn = ONE_AT_A_TIME.acquire().await?;
+        let (mut blocks, mut batch, mut bytes) = (source.open(seek, ANSWER_TIMEOUT).await?, Vec::new(), 0);
+        for (number, hash) in run.clone().zip(hashes) {
+            let block = timeout(FETCH_TIMEOUT, blocks.next()).await??.context("no block")?;
+            let channel = id.clone();
+            let verifying = spawn_blocking(move || verify(&mut chain, &channel, &block, hash).map(|it| (chain, it)));
+            let encoded;
+            (chain, encoded) = verifying.await?.with_context(|| format!("block {number}"))?;
+            bytes += encoded.len() as u64;
+            batch.push(encoded);
+            if bytes >= LEDGER_SEGMENT_BYTES || number + 1 == run.end {
+                let batch = std::mem::take(&mut batch);
+                self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
+                bytes = 0;
+            }
+        }
+        tracing::warn!(channel = %id, from = run.start, to = run.end - 1, source = source.name(),
+            "damaged blocks are replaced; check the disk");
+        Ok(())
+    }
+
+    /// Writes what is kept below the first block anew, from what is intact here and from one source.
+    async fn repair_base(
+        self: &Arc<Self>,
+        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        first: u64,
+        (join, config): (&JoinBlock, &ChannelConfig),
+        sources: &[Source],
+    ) -> anyhow::Result<()> {
+        let (known, mut failures) = (Tip { number: join.number, header_hash: join.header_hash }, Vec::new());
+        for source in std::iter::once(None).chain(sources.iter().map(Some)) {
+            let attempt = async {
+                let kept = gather((ledger, join), first, source).await?;
+                let channel = id.clone();
+                let start = spawn_blocking(move || kept.verify(&channel, known)).await??;
+                if source.is_some() {
+                    let answers = join_all(sources.iter().map(|it| timeout(FETCH_TIMEOUT, confirm(it, &start)))).await;
+                    let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
+                    let is_confirmed = witnesses(config)?.include_correct(agreeing.map(|(it, _)| it.name()));
+                    ensure!(is_confirmed, "too few other orderers confirm its blocks");
+                }
+                anyhow::Ok(start)
+            };
+            let _turn = ONE_AT_A_TIME.acquire().await?;
+            match timeout(FETCH_TIMEOUT, attempt).await.context("it takes too long").flatten() {
+                Ok(start) => {
+                    let (identity, channel) = (Arc::clone(&self.keys.identity), id.clone());
+                    let replace = move |ledger: &Ledger| {
+                        Ok(ledger.begin_after(&start.blocks, &statement::sign(&identity, &channel, start.last)?)?)
+                    };
+                    return self.change_ledger((id, ledger), Change::OldBlocks, replace).await;
+                }
+                Err(error) => failures.push(format!("{}: {error:#}", source.map_or("this node", Source::name))),
+            }
+        }
+        anyhow::bail!("nobody gives the blocks that are kept below block {first} ({})", failures.join("; "))
+    }
+
+    /// Gives a failed channel another chance, because blocks that it may have needed are back.
+    async fn take_up_again(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) {
+        let _change = self.change.lock().await;
+        if !matches!(self.entries().get(id), Some(Entry::Failed { .. })) || !self.is_open(id, ledger) {
+            return;
+        }
+        let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let taking_up = async {
+            let prepared = spawn_blocking(move || {
+                let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
+                inner.prepare_checked(join, ledger)
+            });
+            self.go_on(prepared.await??, Arrival::Here, None).await
+        };
+        match taking_up.await {
+            Ok(()) => tracing::info!(channel = %id, "the channel is taken up, because its ledger has been repaired"),
+            Err(error) => {
+                self.fail(id, ConsensusRelation::Other, format!("it cannot be taken up: {error:#}"));
+                self.hosting.detach(id).await;
+            }
+        }
+    }
+}
+
+/// The chain before these lost blocks, and the hash of the last of them. Reads files.
+fn ends_of(ledger: &Ledger, run: &Range<u64>) -> anyhow::Result<(VerifiedChain, [u8; 32])> {
+    let lowest = ledger.lost().iter().find(|lost| lost.contains(&run.start)).map_or(run.start, |lost| lost.start);
+    let mut chain = VerifiedChain::below(ledger, lowest).context("the blocks before it cannot be read")?;
+    chain.skip_to(run.start);
+    Ok((chain, ledger.header_hash(run.end - 1)?.context("the block behind it cannot be read")?))
+}
+
+/// The next block with the signatures that count, if it has this hash and a peer would take it.
+fn verify(chain: &mut VerifiedChain, id: &ChannelId, block: &Block, hash: [u8; 32]) -> anyhow::Result<Bytes> {
+    let verified = chain.verify(id, block).map_err(anyhow::Error::msg)?;
+    ensure!(verified.hash() == hash, "it is not the block of its header");
+    let number = chain.next();
+    if number > 0 {
+        // No hash covers this number, and under some policies one faulty node signs alone.
+        let expected = if verified.config().is_some() { number } else { chain.config_block() };
+        ensure!(last_config_index(block)? == expected, "it does not name block {expected} as its config block");
+    }
+    let encoded = verified.encoded();
+    chain.advance(verified);
+    Ok(encoded)
+}
+
+/// The blocks that a ledger keeps below `first`. The source is asked for those that are not intact here.
+async fn gather(
+    (ledger, join): (&Arc<Ledger>, &JoinBlock),
+    first: u64,
+    source: Option<&Source>,
+) -> anyhow::Result<KeptBlocks> {
+    let mut kept = KeptBlocks::below(first);
+    while let Some(number) = kept.wanted() {
+        let ledger = Arc::clone(ledger);
+        let own = spawn_blocking(move || ledger.read_if_intact(number)).await??.map(|own| own.encoded());
+        let block = match own.or_else(|| (number == 0 && join.number == 0).then(|| join.encoded.clone())) {
+            Some(encoded) => Block::decode(encoded)?,
+            None => {
+                let source = source.with_context(|| format!("block {number} is lost"))?;
+                the_one(&mut source.open(Seek::range(number, number), ANSWER_TIMEOUT).await?).await?
+            }
+        };
+        kept.push(block)?;
+    }
+    Ok(kept)
+}
+
+/// It names the orderers to ask. Reads files.
+fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
+    let mut below = ledger.height();
+    loop {
+        let named = (ledger.first().saturating_sub(1)..below).rev().find_map(|it| last_config(ledger, it).ok());
+        below = named.or_else(|| ledger.kept().into_iter().rfind(|kept| *kept < below)).filter(|it| *it < below)?;
+        if let Ok(config) = config_of(ledger, below) {
+            return Some(config);
+        }
+    }
+}
+
+/// What an operator can do about damage that the node cannot repair.
+pub(super) const REMEDY: &str = "start an orderer that has the blocks, or copy the ledger from another node or a backup \
+                                 (docs/backup-and-recovery.md#damaged-files)";
+
+/// Bounds the memory for fetched blocks, however many ledgers are damaged.
+static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+/// The pause between attempts grows up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(30);

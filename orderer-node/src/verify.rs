@@ -1,0 +1,143 @@
+//! The command `verify` of both programs: it reads the data of a stopped node and changes nothing
+//! (docs/backup-and-recovery.md#verify-a-data-folder).
+//!
+//! It runs what a start runs, on disks that keep every change in memory, and also reads the files that a start skips.
+
+use std::fmt::Display;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::ledger::Ledger;
+use fabric_proto::block::data_hash;
+use fabric_proto::common::Block;
+use mod_smart::GroupId;
+use prost::Message as _;
+use replica_host::checkpoint::CheckpointStore;
+use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk};
+use replica_host::journal::JournalOptions;
+use replica_host::replica::past::{self, Unusable};
+
+/// The arguments of the command.
+#[derive(Clone, Debug, clap::Args)]
+pub struct VerifyArgs {
+    /// The data folder of a node or a standalone frontend, or a backup. Default: that of the configuration.
+    #[arg(value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The folder of the journals, if they are not in DIR.
+    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    journal_dir: Option<PathBuf>,
+}
+
+/// Prints a line for each ledger and group. `configured` gives the data folder and that of the journals.
+///
+/// # Errors
+/// Something is damaged or cannot be read, or the node runs.
+pub fn run(
+    arguments: VerifyArgs,
+    configured: impl FnOnce() -> anyhow::Result<(PathBuf, Option<PathBuf>)>,
+) -> anyhow::Result<()> {
+    let (data_dir, journal_dir) = match arguments.data_dir {
+        Some(data_dir) => (data_dir, arguments.journal_dir),
+        None => configured()?,
+    };
+    let is_ours = ["ledger", "channels", "groups", "joined"].iter().any(|name| data_dir.join(name).is_dir());
+    ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
+    // A node holds this lock even without a channel.
+    open(&data_dir.join("joined"))?;
+    let mut failed = 0;
+    let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
+        failed += u32::from(outcome.is_err());
+        // A closed output changes no verdict.
+        let _ = match outcome {
+            Ok(text) => writeln!(std::io::stdout(), "{subject}: {text}"),
+            Err(error) => writeln!(std::io::stdout(), "{subject}: FAILED: {error:#}"),
+        };
+    };
+    for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
+        if dir.is_dir() {
+            tell(&format_args!("ledger of channel {name}"), ledger(&dir, open(&dir)?));
+        }
+    }
+    for (name, file) in entries(&data_dir.join("joined"))? {
+        if let Some(channel) = name.strip_suffix(".block") {
+            tell(&format_args!("join block of channel {channel}"), join_block(&file));
+        }
+    }
+    for (name, dir) in entries(&data_dir.join("groups"))? {
+        let Some(id) = hex::decode(&name).ok().and_then(|id| id.try_into().ok()).map(GroupId) else { continue };
+        let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
+        let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
+        tell(&format_args!("group {id}"), group(id, disks, &journal));
+    }
+    ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
+    Ok(())
+}
+
+fn ledger(dir: &Path, disk: Arc<dyn Disk>) -> anyhow::Result<String> {
+    let ledger = Ledger::open_thoroughly(disk, dir)?;
+    let report = ledger.damage_report();
+    let mut findings = Vec::from_iter(report.damage);
+    if report.repairs > 0 {
+        let last = report.last_bit.map_or_else(String::new, |place| format!(", one changed bit in {place}"));
+        findings.push(format!("it is damaged in {} places that the node repairs alone{last}", report.repairs));
+    }
+    let set_aside = ledger.only_set_aside()?;
+    if let Some(Some(blocks)) = &set_aside {
+        findings.push(format!("its damaged-* files hold {blocks}, which it lacks: keep them"));
+    }
+    ensure!(findings.is_empty(), "{}", findings.join("; "));
+    let remark = if set_aside.is_some() { "; its damaged-* files hold no other block, and can be deleted" } else { "" };
+    Ok(format!("intact, height {}, first block {}{remark}", ledger.height(), ledger.first()))
+}
+
+fn join_block(file: &Path) -> anyhow::Result<String> {
+    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let block = Block::decode(&bytes[..]).unwrap_or_default();
+    let is_whole = block.header.as_ref().is_some_and(|header| header.data_hash == data_hash(block.entries())[..]);
+    ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
+    Ok("intact".to_owned())
+}
+
+fn group(id: GroupId, (states, journal): (Arc<dyn Disk>, Arc<dyn Disk>), place: &Path) -> anyhow::Result<String> {
+    let (store, opened) = CheckpointStore::open(states, id)?;
+    let mut findings: Vec<String> =
+        opened.damaged.iter().map(|it| format!("checkpoint {} is damaged: {}", it.file, it.reason)).collect();
+    let mut remark = "";
+    match past::open(&journal, id, JournalOptions::default(), opened.newest.as_ref())? {
+        Ok((_, replay)) if replay.summary().torn.is_some() => remark = ", apart from a torn last write",
+        Ok(_) => {}
+        Err(Unusable::Damaged(what)) => findings.push(what),
+        Err(Unusable::Empty) if opened.newest.is_some() => {
+            findings.push(format!("it has a checkpoint, and no journal in {}", place.display()));
+        }
+        Err(Unusable::Empty) => remark = "; it has no journal yet",
+    }
+    ensure!(findings.is_empty(), "{}", findings.join("; "));
+    Ok(format!("the journal and {} checkpoints are intact{remark}", store.instances().len()))
+}
+
+/// A folder that does not exist is an empty one.
+fn open(dir: &Path) -> anyhow::Result<Arc<dyn Disk>> {
+    match OverlayDisk::open(dir) {
+        Ok(disk) => Ok(Arc::new(disk)),
+        Err(DiskError { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(Arc::new(MemDisk::default())),
+        Err(DiskError { source, .. }) if source.kind() == ErrorKind::ResourceBusy => {
+            bail!("{} is in use: stop the node, or verify a copy", dir.display())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The names and paths in a folder that may not exist, in order.
+fn entries(dir: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
+    let all = match std::fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        all => all.and_then(Iterator::collect::<Result<Vec<_>, _>>),
+    };
+    let all = all.with_context(|| format!("cannot read {}", dir.display()))?;
+    let mut all: Vec<_> = all.iter().map(|it| (it.file_name().to_string_lossy().into_owned(), it.path())).collect();
+    all.sort();
+    Ok(all)
+}

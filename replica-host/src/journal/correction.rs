@@ -1,0 +1,71 @@
+//! Sets single changed bits of a journal back, for a replica that has nobody to repair it.
+//!
+//! A member of a larger group does not need this, and would risk a vote on the small chance that wider damage looks like
+//! [one bit](flipped_bit).
+
+use super::frame::{HEAD_BYTES, Stamp};
+use super::segment::{self, SEGMENT_HEAD_BYTES};
+use super::start::START_NAME;
+use crate::disk::{Disk, DiskError, flipped_bit};
+
+/// Corrects the journal on this disk, which is not open. Returns where the bits were.
+pub(crate) fn set_bits_back(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
+    let mut names: Vec<String> = segment::numbers(disk)?.into_iter().map(segment::name).collect();
+    names.extend(disk.list()?.into_iter().filter(|name| name == START_NAME));
+    let mut places = Vec::new();
+    for name in names {
+        let file = disk.open(&name)?;
+        let mut bytes = vec![0; file.len()? as usize];
+        file.read_at(0, &mut bytes)?;
+        let corrected =
+            if name == START_NAME { correct_head(&mut bytes).into_iter().collect() } else { correct(&mut bytes) };
+        for at in corrected {
+            file.write_at(at as u64, &bytes[at..=at])?;
+            file.sync()?;
+            places.push(format!("one bit of {name} had changed at byte {at}, and is set back"));
+        }
+    }
+    Ok(places)
+}
+
+/// Corrects a segment up to its first wider damage, and returns the offsets of the bytes.
+fn correct(bytes: &mut [u8]) -> Vec<usize> {
+    let Some(head) = bytes.first_chunk_mut::<SEGMENT_HEAD_BYTES>() else { return Vec::new() };
+    let mut corrected = Vec::from_iter(correct_head(head));
+    let (stamp, mut offset) = (segment::stamp_of(head), SEGMENT_HEAD_BYTES);
+    loop {
+        let frame = &mut bytes[offset..];
+        if let Some(len) = intact_len(stamp, offset, frame) {
+            offset += len;
+            continue;
+        }
+        let Some(room) = frame.len().checked_sub(HEAD_BYTES) else { return corrected };
+        let in_payload = stamp.head(frame, room as u64).ok().and_then(|head| {
+            let payload = HEAD_BYTES..HEAD_BYTES + head.length as usize;
+            flipped_bit::explaining(
+                head.checksum ^ stamp.checksum(offset as u32, head, &frame[payload.clone()]),
+                payload,
+            )
+        });
+        let suspects = in_payload.into_iter().chain(flipped_bit::all_of(HEAD_BYTES));
+        match flipped_bit::set_back(frame, suspects, |frame| intact_len(stamp, offset, frame).is_some()) {
+            Some(at) => corrected.push(offset + at),
+            None => return corrected,
+        }
+    }
+}
+
+fn intact_len(stamp: Stamp, offset: usize, frame: &[u8]) -> Option<usize> {
+    let head = stamp.head(frame, frame.len().saturating_sub(HEAD_BYTES) as u64).ok()?;
+    let len = HEAD_BYTES + head.length as usize;
+    stamp.is_intact(offset as u32, head, &frame[HEAD_BYTES..len]).then_some(len)
+}
+
+/// Corrects a few bytes that end with their checksum.
+fn correct_head(bytes: &mut [u8]) -> Option<usize> {
+    let is_sound = |bytes: &[u8]| {
+        bytes.split_last_chunk().is_some_and(|(content, last)| crc32c::crc32c(content) == u32::from_be_bytes(*last))
+    };
+    let suspects = flipped_bit::all_of(bytes.len().min(SEGMENT_HEAD_BYTES));
+    if is_sound(bytes) { None } else { flipped_bit::set_back(bytes, suspects, is_sound) }
+}
