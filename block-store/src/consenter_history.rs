@@ -54,8 +54,10 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
     let mut number = last_config(ledger, newest)?;
     loop {
         config_blocks.push(number);
-        let Some(before) = number.checked_sub(1) else { break };
-        number = last_config(ledger, before)?;
+        if number == 0 {
+            break;
+        }
+        number = config_before(ledger, number)?;
     }
     let mut consenter_spans: Vec<ConsenterSpan> = Vec::new();
     for number in config_blocks.into_iter().rev() {
@@ -112,6 +114,19 @@ pub fn last_config(ledger: &Ledger, number: u64) -> Result<u64, HistoryError> {
 /// The ledger lacks the block, or this version cannot read its configuration.
 pub fn config_of(ledger: &Ledger, number: u64) -> Result<ChannelConfig, HistoryError> {
     configured_by(&read(ledger, number)?, number)
+}
+
+/// The config block before this one. If the block that names it is damaged, an earlier one names it too, unless the
+/// damage has hit a config block: the sequences show that.
+fn config_before(ledger: &Ledger, config_block: u64) -> Result<u64, HistoryError> {
+    let damage = match last_config(ledger, config_block - 1) {
+        Err(HistoryError::Ledger(error)) if error.is_damage() => error,
+        named => return named,
+    };
+    let earlier = (ledger.first()..config_block - 1).rev().find_map(|number| last_config(ledger, number).ok());
+    let sequence = |number| config_of(ledger, number).ok().map(|config| config.sequence());
+    let before = sequence(config_block).and_then(|sequence| sequence.checked_sub(1));
+    earlier.filter(|earlier| before.is_some() && sequence(*earlier) == before).ok_or(damage.into())
 }
 
 fn configured_by(block: &Block, number: u64) -> Result<ChannelConfig, HistoryError> {

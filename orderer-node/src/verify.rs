@@ -9,15 +9,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
+use block_store::consenter_history::consenter_spans;
+use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
+use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
-use replica_host::checkpoint::CheckpointStore;
+use replica_host::checkpoint::{CheckpointStore, Found, Origin};
 use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk};
 use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
+use replica_host::settings::GroupSettings;
+
+use crate::channels::registrar::stored_settings;
+use crate::execution::group::empty_state;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -28,6 +35,13 @@ pub struct VerifyArgs {
     /// The folder of the journals, if they are not in DIR.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
     journal_dir: Option<PathBuf>,
+}
+
+/// A ledger, with the group that orders its next block.
+struct Chain {
+    channel: ChannelId,
+    height: u64,
+    group: OrderingGroup,
 }
 
 /// Prints a line for each ledger and group. `configured` gives the data folder and that of the journals.
@@ -46,7 +60,7 @@ pub fn run(
     ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
     // A node holds this lock even without a channel.
     open(&data_dir.join("joined"))?;
-    let mut failed = 0;
+    let (groups, mut chains, mut failed) = (data_dir.join("groups"), Vec::new(), 0);
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
         failed += u32::from(outcome.is_err());
         // A closed output changes no verdict.
@@ -57,7 +71,13 @@ pub fn run(
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
         if dir.is_dir() {
-            tell(&format_args!("ledger of channel {name}"), ledger(&dir, open(&dir)?));
+            let opened = Ledger::open_thoroughly(open(&dir)?, &dir).map_err(anyhow::Error::from);
+            let outcome = opened.and_then(|opened| {
+                let outcome = ledger(&opened);
+                chains.extend(chain_of(&opened, &groups));
+                outcome
+            });
+            tell(&format_args!("ledger of channel {name}"), outcome);
         }
     }
     for (name, file) in entries(&data_dir.join("joined"))? {
@@ -65,18 +85,35 @@ pub fn run(
             tell(&format_args!("join block of channel {channel}"), join_block(&file));
         }
     }
-    for (name, dir) in entries(&data_dir.join("groups"))? {
+    for (name, dir) in entries(&groups)? {
         let Some(id) = hex::decode(&name).ok().and_then(|id| id.try_into().ok()).map(GroupId) else { continue };
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
         let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
-        tell(&format_args!("group {id}"), group(id, disks, &journal));
+        tell(&format_args!("group {id}"), group(id, disks, &journal, &chains));
     }
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
     Ok(())
 }
 
-fn ledger(dir: &Path, disk: Arc<dyn Disk>) -> anyhow::Result<String> {
-    let ledger = Ledger::open_thoroughly(disk, dir)?;
+fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
+    let span = consenter_spans(ledger).ok()?.pop()?;
+    let group = stored_settings::former_group(groups, &span, &GroupSettings::plain()).ok()?;
+    Some(Chain { channel: span.config.channel_id().clone(), height: ledger.height(), group })
+}
+
+/// Nothing in a ledger shows that its end is gone. But a node saves a checkpoint only once it has the blocks.
+fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
+    let chains = chains.iter().filter(|chain| chain.group.id() == id && newest.origin == Origin::Ours);
+    let restore = |chain: &Chain| empty_state(&chain.group).successor(newest.checkpoint.application.clone()).ok();
+    let Some(state) = chains.clone().next().and_then(restore) else { return Vec::new() };
+    let shortfall = |Chain { channel, height, .. }: &Chain| {
+        let last = state.tip(channel)?.number;
+        (last >= *height).then(|| format!("the ledger of channel {channel} lacks blocks {height} to {last}"))
+    };
+    chains.filter_map(shortfall).collect()
+}
+
+fn ledger(ledger: &Ledger) -> anyhow::Result<String> {
     let report = ledger.damage_report();
     let mut findings = Vec::from_iter(report.damage);
     if report.repairs > 0 {
@@ -100,10 +137,16 @@ fn join_block(file: &Path) -> anyhow::Result<String> {
     Ok("intact".to_owned())
 }
 
-fn group(id: GroupId, (states, journal): (Arc<dyn Disk>, Arc<dyn Disk>), place: &Path) -> anyhow::Result<String> {
+fn group(
+    id: GroupId,
+    (states, journal): (Arc<dyn Disk>, Arc<dyn Disk>),
+    place: &Path,
+    chains: &[Chain],
+) -> anyhow::Result<String> {
     let (store, opened) = CheckpointStore::open(states, id)?;
     let mut findings: Vec<String> =
         opened.damaged.iter().map(|it| format!("checkpoint {} is damaged: {}", it.file, it.reason)).collect();
+    findings.extend(opened.newest.iter().flat_map(|newest| shortfalls(newest, id, chains)));
     let mut remark = "";
     match past::open(&journal, id, JournalOptions::default(), opened.newest.as_ref())? {
         Ok((_, replay)) if replay.summary().torn.is_some() => remark = ", apart from a torn last write",

@@ -30,7 +30,7 @@ mod role;
 mod sources;
 mod startup;
 mod store;
-mod stored_settings;
+pub(crate) mod stored_settings;
 mod succession;
 mod takeover;
 

@@ -1,8 +1,8 @@
 //! Reads the files of an open ledger round and round, so that damage is found before a reader meets it.
 //!
-//! It goes past the ledger's cache and its open files, and leaves nothing in the page cache.
+//! It goes past the ledger's cache and its open files, and leaves only the last segment in the page cache.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
@@ -43,9 +43,10 @@ impl Scrub {
         }
         loop {
             let turn = Instant::now();
-            rounds.retain(|(ledger, ..)| ledger.strong_count() > 0);
-            let known: BTreeSet<usize> = rounds.iter().map(|(ledger, ..)| ledger.as_ptr().addr()).collect();
-            let new = ledgers().into_iter().filter(|ledger| !known.contains(&Arc::as_ptr(ledger).addr()));
+            let mut open: BTreeMap<usize, Arc<Ledger>> =
+                ledgers().into_iter().map(|ledger| (Arc::as_ptr(&ledger).addr(), ledger)).collect();
+            rounds.retain(|(ledger, ..)| open.remove(&ledger.as_ptr().addr()).is_some());
+            let new = open.into_values();
             rounds.extend(new.map(|ledger| (Arc::downgrade(&ledger), Self::begin(), turn + FIRST_ROUND_AFTER)));
             let mut is_idle = true;
             for (ledger, scrub, begin) in rounds.iter_mut().filter(|(.., begin)| *begin <= turn) {
@@ -124,6 +125,9 @@ impl Ledger {
         let salvage = Salvage::of(&mut bytes, segment, &path)?;
         if let Some(file) = &file {
             self.flaws().set_back(&**file, &path, &salvage.corrected)?;
+            if segment != self.state().files.tail().0 {
+                file.release(0..bytes.len() as u64);
+            }
         }
         let (read, what) = (bytes.len() as u64, "the file ends too early");
         let too_short = LedgerError::Damaged { file: path.clone(), offset: read, what };

@@ -234,7 +234,7 @@ fn a_crash_at_any_step_of_a_repair_loses_nothing_more() {
             let is_done = found.mend(&given(&truth, hit..hit + 1)).is_ok();
             assert!(blocks(&found).iter().flatten().count() as u64 >= HEIGHT - 1);
             drop(found);
-            let mut is_kept = steps % 2 == 0;
+            let mut is_kept = steps & 1 == 0;
             disk.crash_torn(&mut |_| {
                 is_kept = !is_kept;
                 is_kept

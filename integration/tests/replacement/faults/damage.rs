@@ -83,8 +83,7 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
     // Node 2 has lost what it kept below its first block, and node 3 a checkpoint.
     let base = ledger_dir(&orderers, 2).join("pruned");
     fs::write(&base, &fs::read(&base).unwrap()[..1_000]).unwrap();
-    let checkpoints = contents(&orderers.data(3)).into_iter().filter(|(path, _)| is_state(path));
-    let (file, state) = checkpoints.last().unwrap();
+    let (file, state) = contents(&orderers.data(3)).into_iter().rfind(|(path, _)| is_state(path)).unwrap();
     flip_in(&file, &state);
     assert!(verify(&orderers, 3).unwrap_err().contains("FAILED: checkpoint"));
     for id in [3, 4, 1, 2] {
@@ -119,12 +118,15 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
     }
     let (user, id) = (orderers.keys.user(), ChannelId::new(SECOND).unwrap());
     let second = EnvelopeFactory::load(id, &user.0, user.1).unwrap();
-    let sent = order_blocks(&orderers, 1, 20).await;
+    let mut sent = order_blocks(&orderers, 1, 6).await;
+    orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    sent.extend(order_blocks(&orderers, 1, 14).await);
     orderers.stop(1, Signal::SIGTERM).await;
     flip_in(&first_file(&orderers, 1), &sent[2]);
     flip_in(&first_file(&orderers, 1), &sent[19]);
     let mut journals = contents(&orderers.folder(1)).into_keys();
     flip_in(&journals.rfind(|path| path.extension().is_some_and(|it| it == "log")).unwrap(), &sent[19]);
+    // The block that names the configuration before the newest one.
     zero_in(&first_file(&orderers, 1), &sent[5]);
 
     orderers.start_again(1).await;
@@ -138,10 +140,11 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
     fs::remove_file(ledger_dir(&orderers, 1).join("blocks-000001.seg")).unwrap();
     let whole = fs::read(first_file(&orderers, 1)).unwrap();
     fs::write(first_file(&orderers, 1), &whole[..find(&whole, &sent[9])]).unwrap();
+    assert!(verify(&orderers, 1).unwrap_err().contains("lacks blocks 11 to"));
     orderers.start_again(1).await;
     orderers.wait_for_relation(1, "consenter", "failed").await;
     let told = get(orderers.operations(1), "/status.json").await.text();
-    assert!(told.contains("its ledger holds 10 blocks") && told.contains("restore the ledger from a backup"), "{told}");
+    assert!(told.contains("its ledger holds 11 blocks") && told.contains("restore the ledger from a backup"), "{told}");
     orderers.order_from(&second, 1, (1, 10)).await;
 }
 

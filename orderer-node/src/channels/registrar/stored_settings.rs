@@ -62,7 +62,7 @@ pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> 
 ///
 /// # Errors
 /// The consenters cannot form a group, or the disk fails.
-pub(super) fn former_group(
+pub(crate) fn former_group(
     groups: &Path,
     span: &ConsenterSpan,
     settings: &GroupSettings,
