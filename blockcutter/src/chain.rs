@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_channel::{ChannelConfig, config_transaction, consenter_set};
+use channel_life::guard;
+use fabric_channel::config_transaction::{self, ConfigTransactionReject};
+use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
 use fabric_proto::block::{data_hash, header_hash};
 use fabric_proto::common::BlockHeader;
 use fabric_proto::metadata::{metadata_value, ordered_by};
@@ -233,6 +235,9 @@ impl Chain {
         if !level.allows(&self.config, &config) {
             return Err(EnvelopeReject::FirstMark.into());
         }
+        if level >= Level::GUARDED {
+            check_effect(&self.config, &config)?;
+        }
         self.remember(envelope.digest())?;
         let cuts = self.cutter.on_config(Bytes::copy_from_slice(envelope.bytes()));
         let mut blocks = self.chain_all(at, cuts);
@@ -331,4 +336,12 @@ impl Chain {
         }
         self.config = config;
     }
+}
+
+/// Members vote for such an update all the same. Around a rise of the level they would disagree on whether to hold it.
+fn check_effect(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), EnvelopeReject> {
+    guard::check_rule(current, next).map_err(|refusal| {
+        let why = ConfigError::NotAConfigBlock(format!("level {} refuses it, because {refusal}", Level::GUARDED));
+        ConfigTransactionReject::Orderable(why.into()).into()
+    })
 }

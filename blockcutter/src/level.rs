@@ -11,6 +11,7 @@
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 //! | 3 | those of level 2, with a compact state and journal | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
+//! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped | 6 |
 
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, PublicKey, group_marks};
@@ -29,8 +30,11 @@ impl Level {
     pub const COMPACT: Self = Self(3);
     /// From this level on an update may bring a channel its first group mark.
     pub const GROUP_MARKS: Self = Self(4);
+    /// From this level on an update is skipped if its configuration shows that it would stop the channel.
+    #[doc(hidden)]
+    pub const GUARDED: Self = Self(5);
     /// The highest level that this release can execute.
-    pub const HIGHEST: Self = Self::GROUP_MARKS;
+    pub const HIGHEST: Self = Self::GUARDED;
 
     /// Whether a group of this level orders the update that leads from `current` to `next`. Earlier releases refuse
     /// every group mark, so none of them orders a channel that has one already.

@@ -19,6 +19,7 @@ mod roll;
 mod warnings;
 
 use fabric_channel::{ChannelConfig, Consenter, check_raft_metadata};
+use mod_smart::View;
 use mod_smart::settings::GroupSettings;
 use thiserror::Error;
 
@@ -74,6 +75,24 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
         changing::check_known(&now, &then)?;
     }
     Ok(warnings::of_update(&now, &then))
+}
+
+/// Whether the verdict on an update could change once more signers are known.
+#[must_use]
+pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
+    certifying::check_known(&Roll::call(current, known), &Roll::call(next, known)).is_err()
+}
+
+/// Whether an update gives several consenters other addresses or TLS keys, and the rest are no quorum. Open links hide a
+/// mistake in them until the nodes restart, so the nodes have to show the new ones first.
+#[must_use]
+pub fn relinks_group(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
+    let contact =
+        |it: &Consenter| (it.address(), [&it.client_tls_cert, &it.server_tls_cert].map(|it| it.spki_der().clone()));
+    let before: Vec<_> = current.consenters().iter().map(contact).collect();
+    let staying = Roll::call(next, known).only(|consenter| before.contains(&contact(consenter)));
+    let is_quorum = |view: &View| view.is_quorum(staying.seats.iter().map(|seat| seat.replica).collect());
+    staying.seats.len() + 1 < next.consenters().len() && !staying.view.as_ref().is_none_or(is_quorum)
 }
 
 /// Why no channel should begin with this configuration. A chain that exists is taken with them, as warnings: it may

@@ -6,6 +6,7 @@
 
 mod authorisation;
 mod changes;
+mod effect;
 mod marks;
 mod stale;
 
@@ -21,6 +22,7 @@ use crate::display::line;
 use crate::{files, time};
 pub(crate) use authorisation::{Signers, describe_authorisation};
 pub(crate) use changes::describe_changes;
+pub(crate) use effect::{check_effect, describe_flaws};
 pub(crate) use marks::check_marks;
 
 /// Explains an update; fails if it would be refused.
@@ -46,8 +48,10 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     describe_authorisation(&current, outcome.changed(), &signers, report);
     let next = outcome.config().map_err(Clone::clone).context("would be refused whoever signs it")?;
     check_marks(&current, next, report).context("would be refused whoever signs it")?;
+    check_effect(&current, next, report).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;
+    effect::describe_authors(&current, &next, (&change.proposed().signers(), outcome.changed()), report);
     check_consenters(&current, &next, report);
     check_members(&current, &next, report);
     describe_sender(&current, &bytes, report)?;

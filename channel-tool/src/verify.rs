@@ -19,6 +19,7 @@ use prost::Message as _;
 use crate::arguments::VerifyArgs;
 use crate::artifact::explained;
 use crate::display::line;
+use crate::explain::describe_flaws;
 use crate::failure::usage;
 use crate::{files, time};
 use chain::Chain;
@@ -61,6 +62,7 @@ fn describe(chain: &Chain, report: &mut String) {
     if let Some(time) = chain.time() {
         line!(report, "its time       {}", time::of_block(time));
     }
+    describe_flaws(chain.config(), report);
 }
 
 /// Files by the number of the block in them.

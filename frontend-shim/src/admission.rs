@@ -214,13 +214,7 @@ fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<C
         Ok(HeaderType::OrdererTransaction) => Err(reject_type("message is of type that is no longer supported")),
         Ok(HeaderType::ConfigUpdate) => {
             let signer = rules.signer.ok_or_else(reject_without_signer)?;
-            Ok(Contents::Update(Box::new(wrap_update_at(
-                channel.level(),
-                &channel.config(),
-                envelope,
-                signer,
-                rules.moment,
-            )?)))
+            Ok(Contents::Update(Box::new(wrap_update_at(channel, &channel.config(), envelope, signer, rules.moment)?)))
         }
         // Every other number is a normal message.
         _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel.config(), envelope, rules.moment)?))),

@@ -42,6 +42,7 @@ use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
 use crate::extras::{Extras, ExtrasGuard, Recorders};
+use crate::limits::SIGNER_BYTES_MAX;
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL};
 use crate::traces::{self, Tracer};
 
@@ -334,9 +335,18 @@ impl Channel {
     /// Notes the serialized identity by which a consenter signs its blocks now.
     #[doc(hidden)]
     pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
+        if self.signers.load().learnt(consenter) == Some(identity) {
+            return;
+        }
+        // A copy does not keep the message that it came in. What is cut off is no identity, and so counts for nothing.
+        let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
+        self.change_signers(|signers| signers.learn(consenter, identity.clone()));
+    }
+
+    pub(crate) fn change_signers(&self, change: impl Fn(&mut Signers)) {
         self.signers.rcu(|known| {
             let mut next = Signers::clone(known);
-            next.learn(consenter, identity.clone());
+            change(&mut next);
             next
         });
     }

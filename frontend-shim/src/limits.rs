@@ -15,6 +15,9 @@ pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// Longer ones only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
 pub const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 
+/// The identity of a member, as it is remembered. Usual ones have 1 KiB.
+pub(crate) const SIGNER_BYTES_MAX: usize = 64 << 10;
+
 /// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left
 /// out when it is ordered.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;

@@ -41,9 +41,9 @@ fn a_level_is_raised_once_by_a_member_and_never_lowered() {
 #[test]
 fn a_later_level_is_neither_executed_nor_restored() {
     let mut ordering = opened(&Genesis::free().block());
-    assert!(matches!(order(&mut ordering, replica(0), raise_to(5))[..], [Output::LevelUnknown(Level(5))]));
-    let later = Bytes::from([&[0, 6], &ordering.snapshot()[2..]].concat());
-    assert_eq!(ordering.successor(later).unwrap_err(), RestoreError::Version { found: 6 });
+    assert!(matches!(order(&mut ordering, replica(0), raise_to(6))[..], [Output::LevelUnknown(Level(6))]));
+    let later = Bytes::from([&[0, 7], &ordering.snapshot()[2..]].concat());
+    assert_eq!(ordering.successor(later).unwrap_err(), RestoreError::Version { found: 7 });
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod ahead;
 mod configuration;
 mod corpus;
 mod group_marks;
+mod guard;
 mod hand_over;
 #[allow(dead_code, reason = "only requests are sealed here")]
 #[path = "../../../mod-smart/tests/kit/keys.rs"]

@@ -1,11 +1,13 @@
 //! Whether the consenters can certify the blocks under a configuration.
 
+use std::fmt::{self, Write};
+
 use fabric_channel::{Certificate, ChannelConfig, Consenter, Msp, Policy, name_consenters};
 use fabric_proto::msp::SerializedIdentity;
 use prost::Message as _;
 
 use super::Refusal;
-use super::roll::{Roll, Seat, name};
+use super::roll::{Roll, name};
 
 /// Refuses an update after which they certainly cannot, unless they are no further from it than before.
 pub(super) fn check_update(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
@@ -40,18 +42,25 @@ pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
 /// Refuses a change to type BFT whose mapping names other keys than the nodes have. Those would be no members.
 pub(super) fn check_migration(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
     let (false, true, Some(view)) = (now.is_bft(), then.is_bft(), &then.view) else { return Ok(()) };
-    let has_other_key = |seat: &&Seat<'_>| {
-        let is_node = |old: &&Consenter| old.pinned_key() == seat.consenter.server_tls_cert.spki_der();
-        let shown = now.config.consenters().iter().find(is_node).and_then(|old| now.signers.learnt(old));
-        let shown =
-            shown.and_then(|shown| Certificate::from_pem(&SerializedIdentity::decode(&shown[..]).ok()?.id_bytes).ok());
-        shown.is_some_and(|shown| shown.spki_der() != seat.consenter.pinned_key())
+    // None while the node has not shown its identity. A node that is new cannot show it.
+    let has_named_key = |consenter: &Consenter| {
+        let is_node = |old: &&Consenter| old.pinned_key() == consenter.server_tls_cert.spki_der();
+        let Some(old) = now.config.consenters().iter().find(is_node) else { return Some(true) };
+        let shown = SerializedIdentity::decode(&now.signers.learnt(old)?[..]).unwrap_or_default();
+        Some(Certificate::from_pem(&shown.id_bytes).is_ok_and(|shown| shown.spki_der() == consenter.pinned_key()))
     };
-    let (others, members): (Vec<_>, Vec<_>) = then.seats.iter().partition(has_other_key);
-    let others: Vec<u32> = others.iter().map(|seat| seat.consenter.id).collect();
-    let can_begin = view.is_founding_quorum(members.iter().map(|seat| seat.replica).collect());
-    if others.is_empty() || can_begin && then.only(|it| !others.contains(&it.id)).can_certify() {
-        return Ok(());
+    let those = |verdict| -> Vec<u32> {
+        then.config.consenters().iter().filter(|it| has_named_key(it) == verdict).map(|it| it.id).collect()
+    };
+    let (others, awaited) = (those(Some(false)), those(None));
+    let does_without = |absent: &[u32]| {
+        let members = then.only(|consenter| !absent.contains(&consenter.id));
+        let can_begin = view.is_founding_quorum(members.seats.iter().map(|seat| seat.replica).collect());
+        absent.is_empty() || can_begin && members.can_certify()
+    };
+    if does_without(&others) {
+        let is_decided = !now.signers.is_listening() || does_without(&[&others[..], &awaited].concat());
+        return if is_decided { Ok(()) } else { Err(undecided("the new group could begin", &awaited)) };
     }
     Err(Refusal::Stops(format!(
         "the new group could not begin: the mapping gives {} another key than the node with that TLS certificate signs \
@@ -124,7 +133,11 @@ fn definitions(config: &ChannelConfig) -> Vec<&[u8]> {
 /// A policy in words, of bounded length.
 pub(super) fn describe(policy: &Policy) -> String {
     match policy {
-        Policy::Signature(policy) => format!("which asks for {:.400}", policy.to_string()),
+        Policy::Signature(policy) => {
+            let mut text = Short(String::new());
+            let is_whole = write!(text, "which asks for {policy}").is_ok();
+            if is_whole { text.0 } else { text.0 + "..." }
+        }
         Policy::ImplicitMeta(policy) => {
             format!(
                 "which asks for the policy {:?} of {} of the groups below it",
@@ -134,6 +147,17 @@ pub(super) fn describe(policy: &Policy) -> String {
         }
     }
 }
+
+/// A text that fails instead of growing long: each of many rules can repeat a long name.
+struct Short(String);
+
+impl Write for Short {
+    fn write_str(&mut self, part: &str) -> fmt::Result {
+        (self.0.len() + part.len() <= POLICY_TEXT_BYTES_MAX).then(|| self.0.push_str(part)).ok_or(fmt::Error)
+    }
+}
+
+const POLICY_TEXT_BYTES_MAX: usize = 400;
 
 /// Consenters that a text names for one cause.
 const SHOWN_MAX: usize = 8;

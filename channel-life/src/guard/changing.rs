@@ -1,6 +1,6 @@
 //! Whether a configuration can be read and changed again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::config_tree::Group;
 use fabric_channel::{ChannelConfig, ConfigContent, Policy, PolicyTree, filters};
@@ -9,20 +9,11 @@ use super::Refusal;
 use super::certifying::{describe, undecided};
 use super::roll::{Roll, Seat, validate};
 
-/// An element that no update can change.
-pub(super) struct Frozen {
-    /// With the cause.
-    pub(super) text: String,
-    /// False inside an organisation, which can be removed and added again.
-    pub(super) is_for_good: bool,
-}
-
 /// Refuses what newly locks everybody out.
 pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let stops = |why: String| Err(Refusal::Stops(format!("the channel could not be changed again after it: {why}")));
-    let before = frozen(current);
-    if let Some((_, new)) = frozen(next).into_iter().find(|(key, it)| it.is_for_good && !before.contains_key(key)) {
-        return stops(new.text);
+    if let Some(why) = frozen(next, Some(current), Scope::Channel) {
+        return stops(why);
     }
     for name in [WRITERS, READERS] {
         if let (None, Some(why)) = (closed(current, name), closed(next, name)) {
@@ -60,7 +51,7 @@ pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal
 
 /// Why it can never be changed.
 pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    let frozen = frozen(config).into_values().find(|it| it.is_for_good).map(|it| it.text);
+    let frozen = frozen(config, None, Scope::Channel);
     let all = [frozen, closed(config, WRITERS), closed(config, READERS), cramped(config)];
     all.into_iter().flatten().map(|why| format!("the channel cannot be changed: {why}"))
 }
@@ -112,31 +103,51 @@ fn cramped(config: &ChannelConfig) -> Option<String> {
     (needed as u64 > u64::from(limit)).then(|| {
         format!(
             "an update becomes an envelope with the whole configuration, and that does not fit the {limit} bytes of \
-             /Channel/Orderer/BatchSize: set absolute_max_bytes to {needed} or more"
+             /Channel/Orderer/BatchSize: set absolute_max_bytes to {} or more",
+            // The update that sets it makes the configuration a little longer.
+            needed.saturating_add(SIGNATURE_BYTES)
         )
     })
 }
 
-/// The elements whose `mod_policy` nobody can satisfy, by kind and path.
-pub(super) fn frozen(config: &ChannelConfig) -> BTreeMap<String, Frozen> {
-    let (mut frozen, mut verdicts) = (BTreeMap::new(), BTreeMap::new());
-    for_each_element(config, &mut |element| {
-        let Element { key, mod_policy, policy, is_of_organization } = element;
-        let why = match policy {
-            None => "names no policy: correct it".to_owned(),
-            // One policy governs many elements.
-            Some(policy) => {
-                let is_possible = || policy.signers_lacking(&[], &|_| true).is_some();
-                if *verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(is_possible) {
-                    return;
-                }
-                format!("is a policy that nobody can satisfy: {NAME_WHAT_EXISTS}")
-            }
-        };
-        let text = format!("the mod_policy \"{mod_policy:.64}\" of {key} {why}");
-        frozen.insert(key, Frozen { text, is_for_good: !is_of_organization });
+/// Why nobody can change an element, for the first such element in this scope that was not so `before`.
+pub(super) fn frozen(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Scope) -> Option<String> {
+    let (mut old, mut found) = (BTreeSet::new(), None);
+    if let Some(before) = before {
+        for_each_frozen(before, scope, &mut |element| old.extend([element.key]));
+    }
+    for_each_frozen(config, scope, &mut |Element { key, mod_policy, policy, .. }| {
+        if found.is_none() && !old.contains(&key) {
+            let why = match policy {
+                None => "names no policy: correct it".to_owned(),
+                Some(_) => format!("is a policy that nobody can satisfy: {NAME_WHAT_EXISTS}"),
+            };
+            found = Some(format!("the mod_policy \"{mod_policy:.64}\" of {key} {why}"));
+        }
     });
-    frozen
+    found
+}
+
+fn for_each_frozen<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn FnMut(Element<'a>)) {
+    // One policy governs many elements.
+    let mut verdicts = BTreeMap::new();
+    let mut is_possible = |policy: &Policy| {
+        *verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.signers_lacking(&[], &|_| true).is_some())
+    };
+    for_each_element(config, &mut |element| {
+        if element.scope == scope && !element.policy.is_some_and(&mut is_possible) {
+            visit(element);
+        }
+    });
+}
+
+/// Where an element lies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// In a group that cannot be removed.
+    Channel,
+    /// In an organisation, which can be removed and added again.
+    Organization,
 }
 
 /// A group, value or policy of a configuration.
@@ -146,7 +157,7 @@ pub(super) struct Element<'a> {
     mod_policy: &'a str,
     /// What `mod_policy` names.
     pub(super) policy: Option<&'a Policy>,
-    is_of_organization: bool,
+    scope: Scope,
 }
 
 pub(super) fn for_each_element<'a>(config: &'a ChannelConfig, visit: &mut dyn FnMut(Element<'a>)) {
@@ -165,7 +176,7 @@ fn walk<'a>(
     let own = group.policies.iter().map(|(name, it)| (format!("policy {path}/{name}"), &it.mod_policy));
     for (key, mod_policy) in [(format!("group {path}"), &group.mod_policy)].into_iter().chain(values).chain(own) {
         let policy = governing(policies, path, mod_policy);
-        visit(Element { key, mod_policy, policy, is_of_organization: depth > 1 });
+        visit(Element { key, mod_policy, policy, scope: if depth > 1 { Scope::Organization } else { Scope::Channel } });
     }
     for (name, child) in &group.groups {
         walk(policies, (&format!("{path}/{name}"), child), depth + 1, visit);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fabric_channel::update::ElementKey;
 use fabric_channel::{ChannelConfig, Consenter, Identity, name_consenters};
 
-use super::changing::{self, READERS, WRITERS};
+use super::changing::{self, READERS, Scope, WRITERS};
 use super::roll::{Roll, name, validate};
 
 /// Who has made an update, and when.
@@ -98,9 +98,8 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
         let node = name(consenter);
         format!("no orderer organisation has the TLS authority of {node}, so peers refuse that certificate: add it")
     }));
-    let frozen = changing::frozen(now.config);
-    let new = changing::frozen(then.config).into_iter().find(|(key, _)| !frozen.contains_key(key));
-    warnings.extend(new.map(|(_, it)| format!("{}; else it changes only if its organisation is removed", it.text)));
+    let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
+    warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
 }
 

@@ -13,7 +13,9 @@ use fabric_proto::Envelope;
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
 use crate::display::line;
-use crate::explain::{Signers, check_consenters, check_marks, check_members, describe_authorisation, describe_changes};
+use crate::explain::{
+    Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_changes,
+};
 use crate::{files, time};
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.
@@ -45,6 +47,7 @@ pub fn write_update(
     describe_changes(current.tree(), outcome.tree(), report);
     let next = outcome.config().map_err(Clone::clone).context("this update would be refused whoever signs it")?;
     check_marks(current, next, report).context("this update would be refused whoever signs it")?;
+    check_effect(current, next, report).context("this update would be refused whoever signs it")?;
     describe_authorisation(current, outcome.changed(), &Signers::default(), report);
     check_consenters(current, next, report);
     check_members(current, next, report);

@@ -39,6 +39,10 @@ impl Chain {
         self.config.channel_id().as_str()
     }
 
+    pub(super) fn config(&self) -> &ChannelConfig {
+        &self.config
+    }
+
     pub(super) fn sequence(&self) -> u64 {
         self.config.sequence()
     }

@@ -6,6 +6,7 @@
 //! the update          authorised, its result valid, one that orderers can go on with, enough of the present ones among them
 //! wrapping            the result, signed with this process's identity
 //! final checks        the filters, on the CONFIG envelope: our identity may write, and it is not too large
+//! its effect          blocks can be certified after it, and the channel can be changed again
 //! ```
 //!
 //! The texts begin like Fabric's; the rest names the element and the required signers. Fabric makes its maintenance
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use bytes::Bytes;
+use channel_life::Signers;
+use channel_life::guard::{self, Authors, Known};
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;
@@ -23,11 +26,12 @@ use fabric_channel::{
 };
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
+use mod_smart::settings::GroupSettings;
 
 use crate::admission::Refusal;
 use crate::admission::authentication::Moment;
 use crate::admission::order::Order;
-use crate::channels::ChannelLevel;
+use crate::channels::{Channel, ChannelLevel};
 
 /// An update that may be ordered.
 #[derive(Clone, Debug)]
@@ -42,7 +46,7 @@ pub struct WrappedUpdate {
     pub submitter: String,
     /// What it changes, for the log.
     pub changes: String,
-    /// The configuration that it leads to, if that names other consenters.
+    /// The configuration that it leads to, if that names other consenters, or other addresses or TLS keys for many.
     pub moves_to: Option<Arc<ChannelConfig>>,
 }
 
@@ -64,12 +68,25 @@ pub fn wrap_update(
     signer: &dyn EnvelopeSigner,
     moment: Moment,
 ) -> Result<WrappedUpdate, Refusal> {
-    wrap_update_at(&ChannelLevel::default(), config, update, signer, moment)
+    let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
+    wrap_update_with((&ChannelLevel::default(), known), config, update, signer, moment)
 }
 
-/// The same at the level of its channel.
+/// The same at the level of its channel, and with what is known of its members.
 pub(crate) fn wrap_update_at(
-    level: &ChannelLevel,
+    channel: &Channel,
+    config: &ChannelConfig,
+    update: &Envelope,
+    signer: &dyn EnvelopeSigner,
+    moment: Moment,
+) -> Result<WrappedUpdate, Refusal> {
+    let settings = channel.settings().map(|noted| noted.settings.clone()).unwrap_or_default();
+    let known = Known { signers: &channel.signers(), settings: &settings };
+    wrap_update_with((channel.level(), known), config, update, signer, moment)
+}
+
+fn wrap_update_with(
+    (level, known): (&ChannelLevel, Known<'_>),
     config: &ChannelConfig,
     update: &Envelope,
     signer: &dyn EnvelopeSigner,
@@ -106,13 +123,24 @@ pub(crate) fn wrap_update_at(
     let wrapped = wrap(&change, signer, nonce().map_err(Refusal::unavailable)?, now)
         .map_err(|error| Refusal::unavailable(error.to_string()))?;
     check_wrapped(config, &wrapped, moment)?;
+    let warnings = guard::check_update(config, &next, known).map_err(|refusal| match refusal {
+        guard::Refusal::Stops(why) => applying(why),
+        guard::Refusal::Undecided(why) => Refusal { status: Status::ServiceUnavailable, ..applying(why) },
+    })?;
+    let (proposed, orderer) = (change.proposed(), signer.creator());
+    let authors =
+        Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
+    for warning in warnings.into_iter().chain(guard::of_authors(config, &next, authors)) {
+        tracing::warn!("channel {}: after the update to {}: {warning}", config.channel_id(), changes(&change));
+    }
+    let needs_dialling = !consenter_set::is_same(config, &next) || guard::relinks_group(config, &next, known);
     Ok(WrappedUpdate {
         sequence: config.sequence(),
         config: wrapped,
         update: update.clone(),
         submitter: submitter(config, update),
         changes: changes(&change),
-        moves_to: (!consenter_set::is_same(config, &next)).then(|| Arc::new(next)),
+        moves_to: needs_dialling.then(|| Arc::new(next)),
     })
 }
 

@@ -199,7 +199,7 @@ fn fate(channel: &Channel, update: &WrappedUpdate, signer: &Signer, timing: &Tim
         Some(false) => {}
         None => return Fate::NotKnownYet,
     }
-    match wrap_update_at(channel.level(), &config, &update.update, &**signer, timing.moment()) {
+    match wrap_update_at(channel, &config, &update.update, &**signer, timing.moment()) {
         Ok(again) => Fate::Overtaken(Box::new(again)),
         Err(refusal) if refusal.status == Status::ServiceUnavailable => Fate::Postponed(refusal),
         Err(refusal) => Fate::Refused(refusal),

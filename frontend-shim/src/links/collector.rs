@@ -7,6 +7,7 @@
 
 mod assembly;
 mod error;
+mod signers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +18,7 @@ use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Heights, Ledger, LedgerError};
 use bytes::Bytes;
+use channel_life::Signers;
 use fabric_channel::ChannelConfig;
 use frontend_client::body_search::{BodySearch, Silence, search};
 use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX, WINDOW_BLOCKS_MIN, WINDOW_BYTES};
@@ -95,6 +97,7 @@ impl Collector {
             // The channel may have been added with an older one: its first.
             channel.install_config(config);
         }
+        channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
         let phase = Phase::Tallying(tally);
         let (usual_body_bytes, credit_due) = (0, Instant::now());
@@ -195,6 +198,7 @@ impl Collector {
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
             let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(Step::Wait) };
             self.phase = Phase::Certified(Arc::new(certified), None);
+            signers::learn(&self.channel, (&self.group, &self.verifier), self.number, &pushes);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(Step::Wait) };
         let certified = certified.clone();

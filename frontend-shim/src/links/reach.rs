@@ -15,15 +15,17 @@ use replica_host::tls::identity::TlsIdentity;
 pub(crate) struct Reach {
     /// The coming group.
     view: View,
+    /// Is it the present one, whose members are only reached in another way?
+    has_begun: bool,
     /// Its reachable members.
     there: Voters,
     /// The names of the others, for the refusal.
     missing: Vec<String>,
 }
 
-/// A consenter is in reach if there is a session with it as a present member, or if it can be dialled and shows the TLS
-/// key that the configuration gives it. Members without a session are dialled too: theirs may just be on its way, as
-/// after a crash or a move.
+/// A consenter is in reach if it is a present member with a session, and keeps its address and TLS keys. Or it can be
+/// dialled, and shows the TLS key that the configuration gives it. Members without a session are dialled too: theirs may
+/// just be on its way, as after a crash or a move.
 pub(crate) async fn reach(
     group: &OrderingGroup,
     connected: &[ReplicaId],
@@ -32,9 +34,9 @@ pub(crate) async fn reach(
     next: &ChannelConfig,
 ) -> Result<Reach, GroupError> {
     let look = async |consenter: &Consenter| {
-        let has_session = replica(group, consenter).is_some_and(|replica| connected.contains(&replica));
-        let is_there = has_session || {
-            let contact = directory.contact_to_come(contact_of(consenter));
+        let contact = directory.contact_to_come(contact_of(consenter));
+        let has_session = |replica| connected.contains(&replica) && directory.contacts(replica).contains(&contact);
+        let is_there = replica(group, consenter).is_some_and(has_session) || {
             let dialled = tokio::time::timeout(DIAL_MAX, contact.dial(identity, ALPN_FRONTEND)).await;
             dialled.is_ok_and(|dialled| dialled.is_ok())
         };
@@ -43,7 +45,12 @@ pub(crate) async fn reach(
     let view = group.coming(next)?.view().clone();
     let found = join_all(next.consenters().iter().map(look)).await;
     let there = view.replicas().zip(&found).filter(|(_, missing)| missing.is_none()).map(|(replica, _)| replica);
-    Ok(Reach { there: there.collect(), view, missing: found.into_iter().flatten().collect() })
+    Ok(Reach {
+        there: there.collect(),
+        view,
+        has_begun: group.is_of(next),
+        missing: found.into_iter().flatten().collect(),
+    })
 }
 
 impl Reach {
@@ -53,12 +60,12 @@ impl Reach {
     /// # Errors
     /// The reachable consenters could not order anything.
     pub(crate) fn check(&self) -> Result<(), String> {
-        if self.view.is_founding_quorum(self.there) {
+        if self.view.is_founding_quorum(self.there) || self.has_begun && self.view.is_quorum(self.there) {
             return Ok(());
         }
         Err(format!(
             "it would leave the channel without a live quorum: of its {} consenters {} are in reach, which is too few; not in \
-             reach: {}",
+             reach: {}{WAY_OUT}",
             self.view.n(),
             self.view.n() - self.missing.len(),
             self.missing.join(", ")
@@ -71,6 +78,9 @@ fn replica(group: &OrderingGroup, consenter: &Consenter) -> Option<ReplicaId> {
     let member = group.consenters().iter().find(is_one)?;
     group.replica_of(member.id)
 }
+
+const WAY_OUT: &str = ". Change one consenter at a time. If that is not enough, first start the node at its new address \
+                       and with its new TLS key, and send the update to another one";
 
 /// A node that works answers sooner.
 const DIAL_MAX: Duration = Duration::from_secs(3);
@@ -87,13 +97,14 @@ mod tests {
         let reach = |n: u16, missing: &[&str]| {
             let there = (0..n - missing.len() as u16).map(ReplicaId).collect();
             let missing = missing.iter().map(|&name| name.to_owned()).collect();
-            Reach { view: View::flat(GroupId([1; 32]), usize::from(n)).unwrap(), there, missing }.check()
+            Reach { view: View::flat(GroupId([1; 32]), usize::from(n)).unwrap(), has_begun: false, there, missing }
+                .check()
         };
         assert_eq!(reach(5, &["consenter 5 at a:1"]), Ok(()));
         assert_eq!(reach(3, &[]), Ok(()));
         assert!(reach(3, &["consenter 3 at a:1"]).is_err());
         let why = "it would leave the channel without a live quorum: of its 5 consenters 3 are in reach, which is too few; not \
                    in reach: consenter 4 at a:1, consenter 5 at b:2";
-        assert_eq!(reach(5, &["consenter 4 at a:1", "consenter 5 at b:2"]), Err(why.to_owned()));
+        assert_eq!(reach(5, &["consenter 4 at a:1", "consenter 5 at b:2"]), Err(format!("{why}{WAY_OUT}")));
     }
 }

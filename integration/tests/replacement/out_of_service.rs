@@ -138,7 +138,7 @@ impl Orderers {
     }
 
     /// The same after a change of the channel's group.
-    fn raft_genesis_with(&self, consenters: &[u16], change: impl FnOnce(&mut Group)) -> Bytes {
+    pub fn raft_genesis_with(&self, consenters: &[u16], change: impl FnOnce(&mut Group)) -> Bytes {
         let mut block = Block::decode(self.bft_genesis(consenters)).unwrap();
         let config = ChannelConfig::from_block(&block).unwrap();
         let consenters = config.consenters().iter().map(|consenter| Consenter {

@@ -12,12 +12,12 @@
 //! A join block is durable before the join is answered, and a removal is noted before it begins, so both resume after a
 //! crash at any step. Changes are serialised; reads do not wait for them.
 
-mod block_policy;
 mod destinations;
 mod fitness;
 mod follower;
 mod follower_task;
 mod former_groups;
+mod guarding;
 mod hosting;
 mod idle_groups;
 mod info;
@@ -217,7 +217,8 @@ impl Registrar {
     /// What is wrong with this node on its channels, although it does its work. May read files.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let of_channel = |id: ChannelId| {
-            self.0.findings(&id).warnings.into_iter().map(move |warning| format!("channel {id}: {warning}"))
+            let warnings = self.0.findings(&id).warnings.into_iter().chain(self.0.guard_warnings(&id));
+            warnings.map(move |warning| format!("channel {id}: {warning}"))
         };
         self.list().into_iter().flat_map(of_channel).collect()
     }
@@ -244,6 +245,7 @@ impl Registrar {
             Some(_) => return Err(JoinError::AlreadyExists),
         }
         inner.check_join(&join).map_err(JoinError::Refused)?;
+        inner.check_genesis(&join).map_err(JoinError::Refused)?;
         inner.check_not_fenced(&join).map_err(|error| JoinError::Refused(format!("{error:#}")))?;
         inner.join(&id, join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))
     }

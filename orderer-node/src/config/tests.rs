@@ -132,7 +132,7 @@ fn wrong_values_and_contradictions_are_refused_with_their_key() {
             "ordering.request_timeout_ms: must be at least a millisecond",
         ),
         (format!("{MINIMAL}[ordering]\nrequest_timeout_max_ms = 399\n"), "is less than the request timeout"),
-        (format!("{MINIMAL}[ordering]\nlevel = 5\n"), "ordering.level: this release has levels 1 to 4, not 5"),
+        (format!("{MINIMAL}[ordering]\nlevel = 6\n"), "ordering.level: this release has levels 1 to 5, not 6"),
         (format!("{MINIMAL}[ordering]\nrest_time_ms = 5\n"), "ordering.rest_time_ms: must be at least 3 s"),
         (format!("{MINIMAL}[ordering]\nledger_mib_max = 5\n"), "ordering.ledger_mib_max: must be 0 for no bound"),
         (format!("{MINIMAL}[ordering]\ncheckpoint_interval = 0\n"), "ordering.checkpoint_interval: must be at least 1"),

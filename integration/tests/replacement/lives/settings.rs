@@ -66,7 +66,9 @@ impl Life {
         }
         let has_risen = async || {
             let levels = self.orderers.section(at, "levels").await;
-            Ok(levels.as_array().is_some_and(|all| all.iter().all(|it| it["level"] == Level::GROUP_MARKS.0)))
+            Ok(levels
+                .as_array()
+                .is_some_and(|all| all.iter().all(|it| it["level"].as_u64() >= Some(Level::GROUP_MARKS.0.into()))))
         };
         wait_until("the group has risen", has_risen).await.unwrap();
     }

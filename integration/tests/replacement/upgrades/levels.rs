@@ -39,7 +39,7 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     wait_for_line(&orderers, 1, "level 1; level 2 waits for node 4 (level not set)").await;
     follow(&mut orderers, "raise", 4).await;
     for id in 1..=4 {
-        wait_for_line(&orderers, id, "level 4").await;
+        wait_for_line(&orderers, id, "level 5").await;
     }
     // The level is in the state, which this one takes over from the others.
     orderers.kill(4);
@@ -47,14 +47,14 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     orderers.set(4..=4, LEVEL, "1");
     orderers.start_again(4).await;
     assert_eq!(join(orderers.admin(4), &orderers.genesis).await.status, 201);
-    wait_for_line(&orderers, 4, "level 4").await;
+    wait_for_line(&orderers, 4, "level 5").await;
     orderers.wait_until_ready(4).await;
     orderers.check_chain(&clients.stop().await).await;
     (1..=4).for_each(|id| assert!(!orderers.said(id).contains("no correct replica does this")));
 
     orderers.set(2..=2, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "16");
     orderers.crash(2).await;
-    wait_for_line(&orderers, 1, "level 4; node 2 differs: `checkpoint_interval` is 8 here and 16 there").await;
+    wait_for_line(&orderers, 1, "level 5; node 2 differs: `checkpoint_interval` is 8 here and 16 there").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

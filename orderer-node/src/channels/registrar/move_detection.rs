@@ -25,7 +25,7 @@ use super::hosting::{Arrival, HostedGroup};
 use super::join_block::JoinBlock;
 use super::sources::Source;
 use super::takeover::is_asking;
-use super::{Entry, Inner, block_policy};
+use super::{Entry, Inner};
 use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, DeliverClient, Position, Seek};
@@ -145,7 +145,7 @@ async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<
     let mut config = known_config.clone();
     for number in numbers.into_iter().rev() {
         // If one malicious node can satisfy the policy, the block proves nothing.
-        if block_policy::flaw(&config).is_some() {
+        if channel_life::guard::weak_policy(&config).is_some() {
             return Ok(false);
         }
         blocks.seek(Seek::range(number, number)).await?;

@@ -26,7 +26,7 @@ use super::hosting::{Arrival, Joining};
 use super::join_block::{JoinBlock, signature_style};
 use super::opening::opening;
 use super::takeover::{ask_to_go_on, is_asking, is_taken_over};
-use super::{Entry, Inner, Ready, block_policy, fitness, move_detection};
+use super::{Entry, Inner, Ready, fitness, guarding, move_detection};
 use crate::channels::participation::ConsensusRelation;
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 
@@ -43,9 +43,6 @@ impl Inner {
         let is_taken_over = is_taken_over(mark, &ledger, span.founded_at.number);
         let opening = if is_taken_over { None } else { opening(&id, &ledger, &span)? };
         let opening = ArcSwapOption::new(opening.map(Arc::new));
-        if let Some(flaw) = block_policy::flaw(&config) {
-            tracing::warn!(channel = %id, "{flaw}");
-        }
         let served = match served {
             Some(served) => {
                 // A member that learnt of the move from a tombstone has not been told its configuration.
@@ -55,6 +52,10 @@ impl Inner {
             None => self.channels.add(config.clone(), Arc::clone(&ledger))?,
         };
         served.note_settings(&group, settings_named_in(former.iter().chain([&span])), self.hosting.file_settings());
+        if let Some(us) = group.consenter(membership.me) {
+            served.note_signer(us, self.keys.identity.serialised());
+        }
+        let guarding = guarding::log_findings(Arc::clone(&served), self.hosting.settings().clone());
         let style = signature_style(&config, &group, membership.me);
         let (open, moved, is_refused) =
             (watch::Sender::new(false), watch::Sender::new(None), watch::Sender::new(false));
@@ -70,6 +71,7 @@ impl Inner {
         tasks.push(AbortOnDropHandle::new(tokio::spawn(looking)));
         let watching = fitness::watch_consenter(Arc::clone(&self.keys.identity), Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
+        tasks.push(AbortOnDropHandle::new(tokio::spawn(guarding)));
         if !self.hosting.collects() {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));
         }

@@ -35,7 +35,7 @@ enum Cause {
     Unreadable(IdentityError),
     Invalid(InvalidIdentity),
     NoOrdererMsp,
-    /// It does not satisfy BlockValidation, for which one signature is enough.
+    /// It satisfies no principal of BlockValidation.
     NoSigner,
     NoWriter,
     NoReader,
@@ -84,9 +84,8 @@ fn flaw(identity: &Identity, config: &ChannelConfig, duty: Duty, signs_as_itself
         if signs_as_itself && !config.is_orderer_msp(identity.msp_id()) {
             return Some(Cause::NoOrdererMsp);
         }
-        // Where several must sign, one signature does not show whether it helps.
         let policy = config.block_policy().policy();
-        if signs_as_itself && policy.fewest_signers() == Some(1) && !policy.is_satisfied_by(alone) {
+        if signs_as_itself && !policy.has_use_for(identity) && !policy.is_satisfied_by(alone) {
             return Some(Cause::NoSigner);
         }
         if fails(WRITERS) {

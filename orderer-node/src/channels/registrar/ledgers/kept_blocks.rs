@@ -13,7 +13,6 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 
-use crate::channels::registrar::block_policy;
 use crate::channels::verified_chain::VerifiedChain;
 
 /// The blocks that one source has given so far.
@@ -91,7 +90,7 @@ impl KeptBlocks {
         }
         let last = last.context("there are no blocks")?;
         ensure!(known.number > last.number || configs.contains(&known), "its chain lacks our block {}", known.number);
-        if chain.config().and_then(block_policy::flaw).is_some() && !configs.contains(&last) {
+        if chain.config().and_then(channel_life::guard::weak_policy).is_some() && !configs.contains(&last) {
             configs.push(last);
         }
         Ok(Start { blocks, last, to_confirm: configs, last_config })

@@ -39,7 +39,8 @@ impl StoppedNode {
         ensure!(is_member, "this node is no consenter, so its signature counts for nothing: go on with `apply`");
         let is_fenced = self.store.fenced()?.contains(&new.plain_id());
         ensure!(!is_fenced, "the update leads to a group that was given up too: name a higher incarnation");
-        Ok(())
+        self.attend(chain)?;
+        self.check_effect(chain, &proposal).map(drop)
     }
 
     pub(super) fn sign(&self, chain: &Chain) -> anyhow::Result<Tip> {

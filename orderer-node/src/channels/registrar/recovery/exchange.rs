@@ -15,6 +15,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, MetadataSignature};
 use prost::Message;
 use replica_host::disk::{DirDisk, Disk as _};
+use sha2::{Digest as _, Sha256};
 
 pub(super) struct Exchange(DirDisk);
 
@@ -57,6 +58,16 @@ impl Exchange {
     pub(super) fn write_tail(&self, consenter: u32, blocks: &[Block]) -> anyhow::Result<()> {
         let name = format!("{TAIL}{consenter}");
         if blocks.is_empty() { Ok(self.0.remove(&name)?) } else { self.write_list(&name, blocks) }
+    }
+
+    /// The serialized identity of the node with this public key, if it has left it here.
+    pub(super) fn attendance(&self, key: &[u8]) -> anyhow::Result<Option<Bytes>> {
+        let identity = self.read(&attendance_name(key))?;
+        Ok(identity.filter(|identity| identity.len() <= IDENTITY_BYTES_MAX))
+    }
+
+    pub(super) fn write_attendance(&self, key: &[u8], identity: &[u8]) -> anyhow::Result<()> {
+        Ok(self.0.replace(&attendance_name(key), NEW, identity)?)
     }
 
     pub(super) fn update_path(&self) -> PathBuf {
@@ -149,9 +160,14 @@ fn signatures_prefix(proposal: &Proposal) -> String {
     format!("signatures-{}-", hex::encode(&proposal.end().previous_hash[..8]))
 }
 
+fn attendance_name(key: &[u8]) -> String {
+    format!("node-{}", hex::encode(&Sha256::digest(key)[..8]))
+}
+
 /// Bounds a tail too.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
 const TAILS_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX;
+const IDENTITY_BYTES_MAX: usize = 64 << 10;
 
 const LEDGER: &str = "ledger";
 const TAIL: &str = "tail-";

@@ -4,6 +4,7 @@
 //! Each step works on the data folder of a stopped node, and on a folder that the operators pass on. It may be repeated
 //! or killed at any point. [`fabric_channel::recovery`] decides what may be signed.
 
+mod attendance;
 mod chain;
 mod consent;
 mod copying;
@@ -57,6 +58,9 @@ pub(crate) struct Request {
     /// Work only on this channel. Without it: on those in the folder, and `gather` on all of this node too.
     #[arg(long, value_name = "NAME")]
     channel: Vec<ChannelId>,
+    /// With `gather`: let the update remove the consenter with this id too, because its keys are lost.
+    #[arg(long, value_name = "ID")]
+    without: Vec<u32>,
     /// A peer to read blocks from.
     #[arg(long, value_name = "HOST:PORT")]
     peer: Vec<String>,
@@ -151,6 +155,8 @@ impl StoppedNode {
 
     /// Takes the step for each channel, prints what it finds, and adds each channel that it finishes to `done`.
     pub(crate) async fn take_step(&mut self, done: &mut Vec<Done>) -> anyhow::Result<()> {
+        let Request { step, without, .. } = &self.request;
+        ensure!(without.is_empty() || *step == Step::Gather, "--without belongs to `gather`, which drafts the update");
         let mut chains = Vec::new();
         for channel in self.channels()? {
             chains.push(Chain::open(self, &channel).with_context(|| format!("channel {channel}"))?);

@@ -2,20 +2,22 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
+use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use bytes::Bytes;
-use fabric_channel::authoring::edit::set_incarnation;
+use channel_life::guard::weak_policy;
+use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
-use fabric_channel::{ConfigChange, ExpiryCheck, config_transaction};
+use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, config_transaction, consenter_set};
 use fabric_proto::common::{Block, SignatureHeader};
 use fabric_proto::{Envelope, canonical};
 
 use super::StoppedNode;
+use super::attendance::founders;
 use super::chain::{Chain, tip_of};
 use super::copying::check_anchor;
-use crate::channels::registrar::block_policy;
 use crate::channels::registrar::join_block::group_of;
 
 impl StoppedNode {
@@ -24,18 +26,8 @@ impl StoppedNode {
             return Ok(tip);
         }
         let (end, tail) = self.contribute(chain).await?;
-        // Another operator may have drafted it, and administrators may have signed that.
-        let fits = |update: Bytes| {
-            let envelope = SignedUpdate::read(&update).ok().map(|update| update.to_unsigned_envelope());
-            let envelope = envelope.and_then(|envelope| Envelope::decode(envelope).ok());
-            envelope.is_some_and(|envelope| Outcome::of(end.config.bundle(), &envelope, ExpiryCheck::Skip).is_ok())
-        };
-        if !chain.exchange.update()?.is_some_and(fits) {
-            let mut desired = end.config.bundle().tree().clone();
-            set_incarnation(&mut desired, end.next_incarnation().context("there is no higher incarnation")?)?;
-            chain.exchange.write_update(&UpdateDraft::new(end.config.bundle(), &desired)?.envelope())?;
-        }
-        if let Some(flaw) = block_policy::flaw(&end.config) {
+        self.draft(chain, &end)?;
+        if let Some(flaw) = weak_policy(&end.config) {
             chain.say(format!("name only sources that you trust: {flaw}"));
         }
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
@@ -63,13 +55,50 @@ impl StoppedNode {
                 let envelope = self.wrap(&end, &update).with_context(|| path.display().to_string())?;
                 blocks.push(end.recovery_block(envelope));
                 let proposal = Proposal::check(chain.end_before(chain.ledger.certified_height())?, blocks.clone())?;
+                self.check_effect(chain, &proposal)?;
                 chain.exchange.write_proposal(&blocks)?;
                 proposal
             }
         };
+        for warning in self.check_effect(chain, &proposal)? {
+            chain.say(format!("WARNING: {warning}"));
+        }
+        if let Some(view) = chain.groups(&proposal)?.last().map(OrderingGroup::view) {
+            chain.say(format!("the new group begins once {} of its {} consenters run", founders(view), view.n()));
+        }
         let tip = tip_of(proposal.end());
         chain.say(format!("proposed recovery block {} ({})", tip.number, hex::encode(tip.header_hash)));
         Ok(tip)
+    }
+
+    /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
+    fn draft(&self, chain: &Chain, end: &ChainEnd) -> anyhow::Result<()> {
+        let (config, without) = (&end.config, &self.request.without);
+        let lost: Vec<_> = config.consenters().iter().filter(|it| without.contains(&it.id)).collect();
+        if let Some(id) = without.iter().find(|id| lost.iter().all(|it| it.id != **id)) {
+            bail!("--without {id}: there is no such consenter; name the channels that have it with --channel");
+        }
+        let keeps_none = |next: ChannelConfig| {
+            next.consenters().iter().all(|kept| lost.iter().all(|it| it.pinned_key() != kept.pinned_key()))
+        };
+        if chain.exchange.update()?.is_some_and(|update| outcome(config, &update).is_ok_and(keeps_none)) {
+            return Ok(());
+        }
+        let mut desired = config.bundle().tree().clone();
+        set_incarnation(&mut desired, end.next_incarnation().context("there is no higher incarnation")?)?;
+        // On type etcdraft ids are positions, so the last one goes first.
+        for consenter in lost.iter().rev() {
+            remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
+        }
+        let update = UpdateDraft::new(config.bundle(), &desired)?.envelope();
+        if !lost.is_empty() {
+            let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
+            checked.context("the channel cannot do without them (docs/disaster-recovery.md#keys-are-lost)")?;
+        }
+        for consenter in lost {
+            chain.say(format!("the update removes consenter {} at {}", consenter.id, consenter.address()));
+        }
+        chain.exchange.write_update(&update)
     }
 
     /// Reads from every source, unless this node has the recovery block already. Then it returns that block.
@@ -89,6 +118,7 @@ impl StoppedNode {
     /// Puts what this node has into the folder. Returns the tail of all operators, and the end of the chain with it.
     async fn contribute(&self, chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
         self.share(chain).await?;
+        self.attend(chain)?;
         let mut end = chain.end_before(chain.ledger.certified_height())?;
         let differ = |number| anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)");
         let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
@@ -117,8 +147,15 @@ impl StoppedNode {
     }
 }
 
+/// The configuration that an update leads to once it is signed.
+fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConfig> {
+    let envelope = Envelope::decode(SignedUpdate::read(update)?.to_unsigned_envelope())?;
+    Ok(Outcome::of(config.bundle(), &envelope, ExpiryCheck::Skip)?.config().map_err(Clone::clone)?.clone())
+}
+
 /// The folder's proposal, unless it is outdated. Once a node has signed it, that node signs no other after the same
-/// blocks. So from then on only a certified block replaces it, and a longer tail does not.
+/// blocks. So from then on only a certified block replaces it, and neither a longer tail nor an update with other
+/// consenters does.
 fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
     if chain.exchange.proposal()?.is_none() {
         return Ok(None);
@@ -128,5 +165,10 @@ fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Pro
     let fits =
         |tip: Tip| proposal.consent(&Memory { held: vec![(tip.number, tip.header_hash)], ..Memory::default() }).is_ok();
     let is_signed = !chain.exchange.signatures(&proposal)?.is_empty();
-    Ok((fits(certified) && (is_signed || fits(tip_of(end)))).then_some(proposal))
+    // A draft that was made anew does not outdate a proposal that was copied here.
+    let drafted = chain.exchange.update()?.and_then(|update| outcome(&end.config, &update).ok());
+    let is_overtaken = drafted.is_some_and(|drafted| {
+        drafted.consenters() != end.config.consenters() && drafted.consenters() != proposal.end().config.consenters()
+    });
+    Ok((fits(certified) && (is_signed || !is_overtaken && fits(tip_of(end)))).then_some(proposal))
 }

@@ -1,0 +1,8 @@
+//! No update, join or recovery that the nodes take stops a channel.
+
+mod authorities;
+mod edits;
+mod model;
+mod nodes;
+mod seeded;
+mod verdicts;

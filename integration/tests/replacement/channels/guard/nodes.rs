@@ -1,0 +1,202 @@
+//! The guard in real nodes and in the `channel` tool: at an update, a join and a recovery.
+
+use std::fs;
+
+use bytes::Bytes;
+use fabric_channel::authoring::edit::{ConsenterEdit, ConsenterSelector, replace_consenter};
+use fabric_channel::config_tree::{ConfigTree, Group};
+use fabric_proto::common::Status;
+use fabric_proto::msp::msp_role::MspRoleType::{Member, Orderer};
+use integration::administration::channel;
+use integration::client::answer;
+use integration::material::ORDERER_MSP_ID;
+use integration::site::wait_until;
+
+use super::authorities::{Authority, Holder};
+use super::edits::{FIRST, advised, drop_node_ous, edit_msp, edit_raft, group, out_of, set_policy};
+use super::model::Model;
+use crate::admin::{get, join};
+use crate::faults::operators::{Recovery, joining};
+use crate::orderers::Orderers;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderers_is_refused() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let administrator = Authority::of_orderers(&orderers.keys).enrol("admin");
+    orderers.genesis = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| {
+        drop_node_ous(orderer_group(channel).groups.get_mut(FIRST[1]).unwrap(), &administrator.pem);
+    });
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    model.administrators = vec![administrator];
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let is_named = async || {
+        orderers.order(1, 1).await;
+        Ok(orderers.said(1).contains("BlockValidation to OutOf"))
+    };
+    wait_until("a policy is named", is_named).await.unwrap();
+
+    let setting = |policy| |tree: &mut ConfigTree| set_policy(group(tree, &["Orderer"]), "BlockValidation", policy);
+    let why = refusal(&orderers, &model, setting(out_of(3, &[(ORDERER_MSP_ID, Orderer); 4]))).await;
+    assert!(why.contains("no block would be valid after it") && why.contains("`.member`"), "{why}");
+    put_in_force(&orderers, &mut model, setting(advised(&orderers.said(1)))).await;
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain(&sent).await;
+
+    // Only the nodes know whose certificates these are.
+    let list = model.authorities[0].revoke(model.nodes[2..4].iter().map(|node| &node.signs_as.pem));
+    let why = refusal(&orderers, &model, |tree| publish(tree, list)).await;
+    assert!(why.contains("consenter 3 at") && why.contains("revoked"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_renewals() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    let list = model.authorities[0].revoke(model.nodes[2..4].iter().map(|node| &node.signs_as.pem));
+    (3..=4).for_each(|id| renew(&orderers, &mut model, id));
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+
+    let why = refusal(&orderers, &model, |tree| publish(tree, list.clone())).await;
+    assert!(["consenter 3 at", "consenter 4 at", "revoked", "--identity"].iter().all(|it| why.contains(it)), "{why}");
+    let file = orderers.file("update.pb");
+    fs::write(&file, model.update(&model.config, |tree| publish(tree, list.clone())).unwrap().envelope).unwrap();
+    let explained = channel(&["explain", "--config", &orderers.file("genesis.block"), "--update", &file]).unwrap_err();
+    assert!(format!("{explained:#}").contains("no block would be valid after it"), "{explained:#}");
+
+    // Open links would hide that nobody has these keys, until the nodes restart.
+    let spare = |at: usize| ConsenterEdit {
+        server_tls_cert_pem: Some(model.nodes[at].tls.clone()),
+        ..ConsenterEdit::default()
+    };
+    let why =
+        refusal(&orderers, &model, |tree| (3..=4).for_each(|id| replace(tree, id, &spare(id as usize + 1)))).await;
+    assert!(why.contains("without a live quorum"), "{why}");
+
+    let renewal = ConsenterEdit { identity_pem: Some(model.nodes[2].signs_as.pem.clone()), ..ConsenterEdit::default() };
+    put_in_force(&orderers, &mut model, |tree| {
+        replace(tree, 3, &renewal);
+        publish(tree, list);
+    })
+    .await;
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain(&sent).await;
+    let warning = format!("the signatures of consenter 4 at {} do not count", orderers.address(4));
+    assert!(get(orderers.operations(1), "/status.json").await.text().contains(&warning));
+    assert!(orderers.said(1).contains(&warning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_the_name_stays_free() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_again(1).await;
+    let stranger = Authority::new(ORDERER_MSP_ID, "stranger", None).enrol("orderer").pem;
+    let flaws: [(&dyn Fn(&mut Group), &str); 4] = [
+        (
+            &|it| edit_raft(it, |raft| raft.consenters[3].server_tls_cert = stranger.clone()),
+            "TLS certificate is not accepted",
+        ),
+        (&|it| edit_raft(it, |raft| raft.options.as_mut().unwrap().election_tick = 1), "election_tick (1)"),
+        (&|it| set_policy(it, "BlockValidation", out_of(2, &[(ORDERER_MSP_ID, Member), ("Typo", Member)])), "no block"),
+        (&|it| set_policy(it, "Admins", out_of(1, &[("Typo", Member)])), "cannot be changed"),
+    ];
+    for (flaw, why) in flaws {
+        let block = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| flaw(orderer_group(channel)));
+        let refused = join(orderers.admin(1), &block).await;
+        assert!(refused.status == 400 && refused.text().contains(why), "{why}: {}", refused.text());
+        let file = orderers.file("flawed.block");
+        fs::write(&file, block).unwrap();
+        let report = channel(&["verify", "--genesis", &file, &file]).unwrap();
+        assert!(report.contains("WARNING") && report.contains(why), "{report}");
+    }
+    assert_eq!(join(orderers.admin(1), &orderers.raft_genesis(&[1, 2, 3, 4])).await.status, 201);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_without_one_key_is_refused_before_any_fence_and_succeeds_without_that_consenter() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.set(1..=5, "ORDERER_BFT_ORDERING_FAULTMODEL", "crash");
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4, 5]);
+    fs::write(orderers.file("genesis.block"), &orderers.genesis).unwrap();
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    (1..=5).for_each(|id| orderers.kill(id));
+    (4..=5).for_each(|id| orderers.wipe(id));
+
+    let (recovery, joins) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    (1..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, &joins)));
+    recovery.take(&orderers, "authorise", 1, "");
+    recovery.is_refused(
+        &orderers,
+        ("propose", 1, ""),
+        "needs 5 of its 5 consenters, and `gather` has not been run for consenter 5",
+    );
+    recovery.is_refused(&orderers, ("gather", 1, "--without 9"), "no such consenter");
+    recovery.is_refused(&orderers, ("gather", 1, "--without 4 --without 5"), "cannot do without them");
+    recovery.take(&orderers, "gather", 1, "--without 5");
+
+    // Certificates that the channel does not accept.
+    orderers.set(3..=4, "ORDERER_GENERAL_LOCALMSPID", "Typo");
+    (3..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, "")));
+    recovery.take(&orderers, "authorise", 1, "");
+    recovery.is_refused(&orderers, ("propose", 1, ""), "MSP Typo is not defined");
+    assert!((1..=4).all(|id| !orderers.data(id).join("joined/FENCED").exists()));
+    orderers.set(3..=4, "ORDERER_GENERAL_LOCALMSPID", ORDERER_MSP_ID);
+    (3..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, "")));
+
+    assert!(recovery.take(&orderers, "propose", 1, "").contains("begins once 4 of its 4 consenters run"));
+    for step in ["sign", "apply"] {
+        (1..=4).for_each(|id| drop(recovery.take(&orderers, step, id, "")));
+    }
+    for id in 1..=4 {
+        orderers.start_again(id).await;
+    }
+    sent.extend(orderers.order(4, 5).await);
+    orderers.check_chain(&sent).await;
+}
+
+/// What node 1 answers to an update, once it knows enough.
+async fn send(orderers: &Orderers, update: &Bytes) -> (Status, String) {
+    let answered = std::cell::RefCell::new(None);
+    let is_decided = async || {
+        let (status, info) = answer(&orderers.endpoint(1), update.clone()).await?;
+        answered.replace(Some((status, info)));
+        Ok(status != Status::ServiceUnavailable)
+    };
+    drop(wait_until("the node decides", is_decided).await);
+    answered.take().unwrap()
+}
+
+async fn refusal(orderers: &Orderers, model: &Model, edit: impl FnOnce(&mut ConfigTree)) -> String {
+    let (status, info) = send(orderers, &model.update(&model.config, edit).unwrap().envelope).await;
+    assert_eq!(status, Status::BadRequest, "{info}");
+    info
+}
+
+async fn put_in_force(orderers: &Orderers, model: &mut Model, edit: impl FnOnce(&mut ConfigTree)) {
+    let update = model.update(&model.config, edit).unwrap();
+    orderers.put_in_force(1, update.envelope).await;
+    model.config = update.next;
+}
+
+/// Gives a node that does not run another certificate for its key.
+fn renew(orderers: &Orderers, model: &mut Model, id: u16) {
+    let node: &mut Holder = &mut model.nodes[usize::from(id) - 1].signs_as;
+    *node = model.authorities[0].renew(node, "orderer");
+    let file = format!("msp/signcerts/o{id}.orderer.example.com-cert.pem");
+    fs::write(orderers.keys.orderer(id.into()).join(file), &node.pem).unwrap();
+}
+
+fn publish(tree: &mut ConfigTree, list: Bytes) {
+    edit_msp(group(tree, &FIRST), |msp| msp.revocation_list = vec![list]);
+}
+
+fn replace(tree: &mut ConfigTree, id: u32, edit: &ConsenterEdit) {
+    replace_consenter(tree, &ConsenterSelector::Id(id), edit).unwrap();
+}
+
+fn orderer_group(channel: &mut Group) -> &mut Group {
+    channel.groups.get_mut("Orderer").unwrap()
+}

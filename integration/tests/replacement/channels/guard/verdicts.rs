@@ -1,0 +1,172 @@
+//! What the guard says where its knowledge is partial, where a flaw is old, and to changes that no seed makes.
+
+use bytes::Bytes;
+use channel_life::guard::{self, Authors, Known, Refusal};
+use fabric_channel::authoring::edit::{BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_group_mark};
+use fabric_channel::config_transaction::EnvelopeSigner as _;
+use fabric_channel::config_tree::ConfigTree;
+use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
+use fabric_proto::Envelope;
+use fabric_proto::common::implicit_meta_policy::Rule;
+use fabric_proto::msp::msp_role::MspRoleType::{Member, Orderer};
+use integration::material::ORDERER_MSP_ID;
+use mod_smart::settings::GroupSettings;
+
+use super::edits::{FIRST, add_organization, advised, edit_msp, group, implicit, make_raft, out_of, set_policy};
+use super::model::{Kind, Model, SECOND};
+
+#[test]
+fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the_way_out() {
+    for (kind, way_out) in [(Kind::Bft, "consenter replace --identity"), (Kind::Raft, "first restart these nodes")] {
+        let model = Model::new(kind);
+        let warnings = model.judge(&revoking(&model, &[3]), &model.all_signers()).unwrap().join("\n");
+        assert!(warnings.contains("consenter 4 at 127.0.0.1:7004 do not count"), "{warnings}");
+        assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
+        let why = stops(model.judge(&revoking(&model, &[2, 3]), &model.all_signers()));
+        assert!(["consenter 3 at", "consenter 4 at", "revoked", way_out].iter().all(|it| why.contains(it)), "{why}");
+    }
+}
+
+#[test]
+fn only_an_update_that_concerns_the_signers_waits_until_enough_are_known() {
+    let model = Model::new(Kind::Raft);
+    let harmless = model.further_update(&model.config).unwrap().next;
+    assert_eq!(model.judge(&harmless, &model.signers(&[])), Ok(Vec::new()));
+    let listing_nobody = revoking(&model, &[]);
+    let waits = model.judge(&listing_nobody, &model.signers(&[1, 2]));
+    assert!(matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("consenters 3 and 4")), "{waits:?}");
+    assert_eq!(model.judge(&listing_nobody, &model.signers(&[1, 2, 4])), Ok(Vec::new()));
+    let no_writer = model.edited(|tree| set_policy(group(tree, &[]), "Writers", implicit(Rule::Any, "Admins")));
+    assert!(matches!(model.judge(&no_writer, &model.signers(&[1, 2, 4])), Err(Refusal::Undecided(_))));
+    assert!(stops(model.judge(&no_writer, &model.all_signers())).contains("/Channel/Writers"));
+}
+
+#[test]
+fn a_member_that_lies_about_its_identity_blocks_no_update_for_which_the_others_suffice() {
+    let model = Model::new(Kind::Raft);
+    let next = demanding(&model, 3);
+    for lie in
+        [Bytes::from_static(b"no identity"), model.nodes[0].signs_as.creator(), model.administrators[3].creator()]
+    {
+        let mut signers = model.all_signers();
+        signers.learn(&model.config.consenters()[3], lie);
+        assert!(model.judge(&next, &signers).is_ok());
+        assert!(guard::can_certify(&next, &signers, &[1, 2, 3]) && !guard::can_certify(&next, &signers, &[1, 2, 4]));
+    }
+}
+
+#[test]
+fn an_old_flaw_refuses_only_the_update_that_makes_it_worse() {
+    let mut model = Model::new(Kind::Raft);
+    model.config = revoking(&model, &[1, 2]);
+    model.config = model.edited(|tree| {
+        "Nobody".clone_into(&mut group(tree, &["Orderer"]).values.get_mut("BatchTimeout").unwrap().mod_policy);
+    });
+    let signers = model.all_signers();
+    assert_eq!(guard::flaws(&model.config, Known { signers: &signers, settings: &GroupSettings::default() }).len(), 2);
+    assert!(model.judge(&model.further_update(&model.config).unwrap().next, &signers).is_ok());
+    assert!(model.judge(&revoking(&model, &[1]), &signers).is_ok());
+    stops(model.judge(&revoking(&model, &[1, 2, 3]), &signers));
+}
+
+#[test]
+fn the_advice_names_the_organisations_of_the_signers_where_they_share_a_tls_authority() {
+    let mut model = Model::new(Kind::Raft);
+    model.config = model.edited(|tree| add_organization(tree, SECOND, &model.authorities[3].pem));
+    (2..4).for_each(|at| model.nodes[at].signs_as = model.authorities[3].enrol("orderer"));
+    let weak = guard::weak_policy(&model.config).unwrap();
+    assert!(!weak.advice(&model.config, &model.signers(&[1, 2, 3])).contains("OutOf"));
+    let advice = weak.advice(&model.config, &model.all_signers());
+    let next = model.edited(|tree| set_policy(group(tree, &["Orderer"]), "BlockValidation", advised(&advice)));
+    assert_eq!((model.judge(&next, &model.all_signers()), model.works(&next)), (Ok(Vec::new()), Ok(())));
+    let why = stops(model.judge(&demanding(&model, 3), &model.all_signers()));
+    assert!(why.contains("consenter 3 at 127.0.0.1:7003 signs as SecondMSP"), "{why}");
+}
+
+#[test]
+fn consenters_that_share_an_identity_count_once() {
+    let mut model = Model::new(Kind::Raft);
+    (1..3).for_each(|at| model.nodes[at].signs_as = model.nodes[0].signs_as.clone());
+    assert!(stops(model.judge(&demanding(&model, 3), &model.all_signers())).contains("share an identity"));
+    assert!(model.judge(&demanding(&model, 2), &model.all_signers()).is_ok());
+    assert!(!guard::weak_policy(&model.config).unwrap().advice(&model.config, &model.all_signers()).contains("OutOf"));
+}
+
+#[test]
+fn a_change_to_type_bft_must_name_the_keys_that_the_nodes_have() {
+    let mut model = Model::new(Kind::Bft);
+    let right = model.config.clone();
+    let wrong =
+        model.edited(|tree| (1..=2).for_each(|id| name_identity(tree, id, &model.nodes[3 + id as usize].signs_as.pem)));
+    model.config = model.edited(make_raft);
+    assert_eq!(model.judge(&right, &model.all_signers()), Ok(Vec::new()));
+    assert!(stops(model.judge(&wrong, &model.all_signers())).contains("gives consenters 1 and 2 another key"));
+    assert!(matches!(model.judge(&wrong, &model.signers(&[4])), Err(Refusal::Undecided(_))));
+}
+
+#[test]
+fn the_valid_signers_must_be_a_quorum_by_weight() {
+    let mut model = Model::new(Kind::Raft);
+    let weigh = |tree: &mut ConfigTree| {
+        let mark = "MOD_SMART_SETTINGS_FAULTS_CRASH_DELTA_1_HEAVY_1_LEADERS_NONE_WINDOW_1_TENTATIVE_OFF_CHECKPOINT_150";
+        set_group_mark(tree, mark, Some(mark)).unwrap();
+    };
+    model.config = model.edited(weigh);
+    assert!(model.judge(&revoking(&model, &[2, 3]), &model.all_signers()).is_ok());
+    assert!(stops(model.judge(&revoking(&model, &[0, 3]), &model.all_signers())).contains("no quorum"));
+}
+
+#[test]
+fn nobody_may_be_left_without_the_right_to_read_or_the_room_for_an_update() {
+    let model = Model::new(Kind::Bft);
+    let refused = |edit: &dyn Fn(&mut ConfigTree)| stops(guard::check_rule(&model.config, &model.edited(edit)));
+    let why = refused(&|tree| set_policy(group(tree, &[]), "Readers", out_of(1, &[("Nobody", Member)])));
+    assert!(why.contains("/Channel/Readers"), "{why}");
+    let limit =
+        |bytes| BatchEdit { absolute_max_bytes: Some(bytes), preferred_max_bytes: Some(1), ..BatchEdit::default() };
+    let why = refused(&|tree| limit(10_000).apply(tree).unwrap());
+    let named = why.split_once("absolute_max_bytes to ").unwrap().1.split_once(' ').unwrap().0.parse().unwrap();
+    let next = model.edited(|tree| limit(named).apply(tree).unwrap());
+    assert_eq!((guard::check_rule(&model.config, &next), model.works(&next)), (Ok(()), Ok(())));
+}
+
+#[test]
+fn administrators_who_revoke_themselves_are_warned() {
+    let model = Model::new(Kind::Bft);
+    for (revoked, expected) in [(&model.administrators[0], 1), (&model.nodes[5].signs_as, 0)] {
+        let list = model.authorities[0].revoke([&revoked.pem]);
+        let update =
+            model.update(&model.config, |tree| edit_msp(group(tree, &FIRST), |it| it.revocation_list = vec![list]));
+        let update = update.unwrap();
+        let envelope = Envelope::decode(update.envelope).unwrap();
+        let change = ConfigChange::evaluate(model.config.bundle(), &envelope, ExpiryCheck::Skip).unwrap();
+        let (signers, changed) = (&change.proposed().signers(), change.proposed().changed());
+        let authors = Authors { signers, changed, orderer: None, now_unix_s: 0 };
+        assert_eq!(guard::of_authors(&model.config, &update.next, authors).len(), expected);
+    }
+}
+
+/// The configuration whose revocation list has the certificates of the nodes at these positions.
+fn revoking(model: &Model, nodes: &[usize]) -> ChannelConfig {
+    let list = model.authorities[0].revoke(nodes.iter().map(|at| &model.nodes[*at].signs_as.pem));
+    model.edited(|tree| edit_msp(group(tree, &FIRST), |msp| msp.revocation_list = vec![list]))
+}
+
+/// The configuration whose blocks need so many orderers of the first organisation.
+fn demanding(model: &Model, n: usize) -> ChannelConfig {
+    model.edited(|tree| {
+        set_policy(group(tree, &["Orderer"]), "BlockValidation", out_of(n, &[(ORDERER_MSP_ID, Orderer); 4]))
+    })
+}
+
+fn name_identity(tree: &mut ConfigTree, id: u32, pem: &Bytes) {
+    let edit = ConsenterEdit { identity_pem: Some(pem.clone()), ..ConsenterEdit::default() };
+    replace_consenter(tree, &ConsenterSelector::Id(id), &edit).unwrap();
+}
+
+fn stops<T: std::fmt::Debug>(verdict: Result<T, Refusal>) -> String {
+    match verdict {
+        Err(Refusal::Stops(why)) => why,
+        other => panic!("{other:?}"),
+    }
+}

@@ -1,0 +1,93 @@
+//! Applies the guard ([`channel_life::guard`]) to the channels of this node: at a join, in the log and in the status.
+//!
+//! A chain that exists is never refused for a flaw, whether it is taken over, restored or joined with a later block. It
+//! may work, and its blocks must stay readable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use channel_life::Signers;
+use channel_life::guard::{self, Known};
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use frontend_shim::channels::Channel;
+use mod_smart::settings::GroupSettings;
+
+use super::join_block::{JoinBlock, group_of};
+use super::{Entry, Inner};
+
+impl Inner {
+    /// Refuses to begin a channel that could not work, while its name is still free.
+    pub(super) fn check_genesis(&self, join: &JoinBlock) -> Result<(), String> {
+        if join.number > 0 || self.ledger_dir(join.config.channel_id()).exists() {
+            return Ok(());
+        }
+        let (group, mut signers) = (group_of(&join.config)?, Signers::default());
+        if let Some(us) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
+            signers.learn(us, self.keys.identity.serialised().clone());
+        }
+        let flaws = guard::flaws(&join.config, Known { signers: &signers, settings: self.hosting.settings() });
+        flaws.first().map_or(Ok(()), |flaw| {
+            Err(format!("{flaw}. Make a new genesis block; if the channel exists, join with its newest config block"))
+        })
+    }
+
+    /// What the guard finds in a channel that this node orders.
+    pub(super) fn guard_warnings(&self, id: &ChannelId) -> Vec<String> {
+        let served = match self.entries().get(id) {
+            Some(Entry::Consenter { channel, .. }) => Arc::clone(&channel.served),
+            _ => return Vec::new(),
+        };
+        findings(&served.config(), Known { signers: &served.signers(), settings: self.hosting.settings() })
+    }
+}
+
+/// Logs what the guard finds now. The future logs what is new under later configurations and signers.
+pub(super) fn log_findings(channel: Arc<Channel>, settings: GroupSettings) -> impl Future<Output = ()> {
+    let mut log = Log { channel, settings, judged: None, said: Vec::new() };
+    log.look();
+    async move {
+        let (mut sequences, mut pause) = (log.channel.watch_sequence(), PAUSE_MIN);
+        loop {
+            if let Ok(Err(_)) = tokio::time::timeout(pause, sequences.changed()).await {
+                return;
+            }
+            // A faulty member can change its identity without end.
+            if log.look() {
+                pause = (2 * pause).min(PAUSE_MAX);
+            }
+        }
+    }
+}
+
+struct Log {
+    channel: Arc<Channel>,
+    settings: GroupSettings,
+    /// The config sequence and the signers that `said` is about.
+    judged: Option<(u64, Arc<Signers>)>,
+    said: Vec<String>,
+}
+
+impl Log {
+    /// Returns whether there was anything new to say.
+    fn look(&mut self) -> bool {
+        let (config, signers) = (self.channel.config(), self.channel.signers());
+        let judged = Some((config.sequence(), Arc::clone(&signers)));
+        if judged == self.judged {
+            return false;
+        }
+        let mut found = findings(&config, Known { signers: &signers, settings: &self.settings });
+        found.extend(guard::weak_policy(&config).map(|weak| format!("{weak}: {}", weak.advice(&config, &signers))));
+        let new = found.iter().filter(|finding| !self.said.contains(finding));
+        let count = new.inspect(|finding| tracing::warn!(channel = %self.channel.id(), "{finding}")).count();
+        (self.judged, self.said) = (judged, found);
+        count > 0
+    }
+}
+
+fn findings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
+    [guard::flaws(config, known), guard::warnings(config, known)].concat()
+}
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);

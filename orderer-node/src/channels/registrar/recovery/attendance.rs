@@ -1,0 +1,99 @@
+//! Checks, before any node is fenced, that those who take part in a recovery can complete it.
+//!
+//! `gather` leaves each node's identity in the folder. These notes prove nothing. A false one can make a step refuse, or
+//! fail to refuse, and cannot make a node sign a block that it otherwise must not.
+
+use anyhow::{Context as _, anyhow, ensure};
+use block_store::group::OrderingGroup;
+use channel_life::Signers;
+use channel_life::guard::{self, Known};
+use fabric_channel::recovery::Proposal;
+use fabric_channel::{ChannelConfig, name_consenters};
+use mod_smart::{ReplicaId, View, Voters};
+
+use super::StoppedNode;
+use super::chain::Chain;
+
+impl StoppedNode {
+    /// Notes that this node takes part, under each key that a configuration may pin.
+    pub(super) fn attend(&self, chain: &Chain) -> anyhow::Result<()> {
+        let mut keys = std::iter::once(self.identity().key()).chain(&self.keys.tls);
+        keys.try_for_each(|key| chain.exchange.write_attendance(key.spki_der(), self.identity().serialised()))
+    }
+
+    /// Refuses a proposal whose blocks could not be certified, or whose group could not begin. Returns the warnings.
+    pub(super) fn check_effect(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<Vec<String>> {
+        let groups = chain.groups(proposal)?;
+        let (Some(last), [.., old, new]) = (proposal.blocks().last(), &groups[..]) else { return Ok(Vec::new()) };
+        let mut configs: Vec<&ChannelConfig> = proposal.blocks().iter().map(|block| &*block.config).collect();
+        configs.push(&proposal.end().config);
+        configs.dedup_by_key(|config| config.sequence());
+        let mut signers = Signers::default();
+        for consenter in configs.iter().flat_map(|config| config.consenters()) {
+            if let Some(identity) = chain.exchange.attendance(consenter.pinned_key())? {
+                signers.learn(consenter, identity);
+            }
+        }
+        let known = Known { signers: &signers, settings: &self.config.group_settings };
+        let ids = |config: &ChannelConfig, has_gathered: &[bool]| -> Vec<u32> {
+            let wanted = config.consenters().iter().filter(|it| has_gathered.contains(&signers.learnt(it).is_some()));
+            wanted.map(|consenter| consenter.id).collect()
+        };
+
+        for config in configs.split_last().map_or(&[][..], |(_, signed_under)| signed_under) {
+            guard::check_signers(config, known, &ids(config, &[true, false])).map_err(|why| {
+                anyhow!("the signatures could not count: {why} (docs/disaster-recovery.md#signatures-cannot-count)")
+            })?;
+        }
+        let next = &proposal.end().config;
+        let mut warnings = guard::check_update(&last.config, next, known).context("the update is refused")?;
+        let is_flawless = configs.iter().all(|config| guard::warnings(config, known).is_empty());
+        // Then `apply` waits for enough operators by itself, and without them no other proposal would do better.
+        if is_flawless && any_quorum_founds(old, new) {
+            return Ok(warnings);
+        }
+        let absent = name_consenters(&ids(next, &[false]));
+        let present: Voters = ids(next, &[true]).into_iter().filter_map(|id| new.replica_of(id)).collect();
+        ensure!(
+            new.view().is_founding_quorum(present),
+            "the new group could not begin: it needs {} of its {} consenters, and `gather` has not been run for \
+             {absent}. Have those operators run it. If a node's keys are lost, run `gather --without ID`, and have the \
+             update signed again (docs/disaster-recovery.md#keys-are-lost)",
+            founders(new.view()),
+            new.view().n()
+        );
+        for config in configs {
+            guard::check_signers(config, known, &ids(config, &[true])).map_err(|why| {
+                anyhow!(
+                    "`gather` has not been run for {}, and without that {why}",
+                    name_consenters(&ids(config, &[false]))
+                )
+            })?;
+        }
+        warnings.extend(guard::warnings(&last.config, known));
+        Ok(warnings)
+    }
+}
+
+/// How many members must start for the group to begin, whichever they are.
+pub(super) fn founders(view: &View) -> usize {
+    let lightest = by_weight(view);
+    (1..view.n())
+        .find(|count| view.is_founding_quorum(lightest[..*count].iter().copied().collect()))
+        .unwrap_or(view.n())
+}
+
+/// Whether the consenters stay, and any that can sign the recovery block are enough for the new group.
+fn any_quorum_founds(old: &OrderingGroup, new: &OrderingGroup) -> bool {
+    let keys =
+        |group: &OrderingGroup| -> Vec<_> { group.consenters().iter().map(|it| it.pinned_key().clone()).collect() };
+    let too_few = by_weight(old.view()).into_iter().rev().take(founders(new.view()) - 1);
+    keys(old) == keys(new) && !old.view().is_quorum(too_few.collect())
+}
+
+/// The members, the lightest first.
+fn by_weight(view: &View) -> Vec<ReplicaId> {
+    let mut members: Vec<ReplicaId> = view.replicas().collect();
+    members.sort_by_key(|member| view.weight(*member));
+    members
+}
