@@ -18,7 +18,7 @@ mod changing;
 mod roll;
 mod warnings;
 
-use fabric_channel::{ChannelConfig, Consenter, check_raft_metadata};
+use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
 use mod_smart::View;
 use mod_smart::settings::GroupSettings;
 use thiserror::Error;
@@ -95,15 +95,30 @@ pub fn relinks_group(current: &ChannelConfig, next: &ChannelConfig, known: Known
     staying.seats.len() + 1 < next.consenters().len() && !staying.view.as_ref().is_none_or(is_quorum)
 }
 
-/// Why no channel should begin with this configuration. A chain that exists is taken with them, as warnings: it may
+/// Checks the configuration that a channel is to begin with.
+///
+/// # Errors
+/// The first of its [`flaws`]. Readers or Writers that only several signers together satisfy remain a warning, as in
+/// earlier releases.
+pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
+    let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
+    flaws_among(config, known, &is_hopeless).into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Why a channel cannot go on under this configuration. A chain that exists is taken with them, as warnings: it may
 /// work, and may have been repaired by a later block.
 #[must_use]
 pub fn flaws(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
+    flaws_among(config, known, &|_| true)
+}
+
+/// `counts` says whether a policy Readers or Writers that no single signer satisfies is among them.
+fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy) -> bool) -> Vec<String> {
     let metadata = check_raft_metadata(config).err().map(|why| {
         format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
     });
     let certifying = certifying::flaw(&Roll::call(config, known)).map(|why| format!("no block can be valid: {why}"));
-    metadata.into_iter().chain(certifying).chain(changing::flaws(config)).collect()
+    metadata.into_iter().chain(certifying).chain(changing::flaws(config, counts)).collect()
 }
 
 /// What costs a channel fault tolerance: each consenter whose signature does not count, and what follows from that.

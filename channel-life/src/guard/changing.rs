@@ -50,9 +50,10 @@ pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal
 }
 
 /// Why it can never be changed.
-pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
+pub(super) fn flaws(config: &ChannelConfig, counts: &dyn Fn(&Policy) -> bool) -> impl Iterator<Item = String> {
+    let closed = |name| closed(config, name).filter(|_| access(config, name).1.is_none_or(counts));
     let frozen = frozen(config, None, Scope::Channel);
-    let all = [frozen, closed(config, WRITERS), closed(config, READERS), cramped(config)];
+    let all = [frozen, closed(WRITERS), closed(READERS), cramped(config)];
     all.into_iter().flatten().map(|why| format!("the channel cannot be changed: {why}"))
 }
 

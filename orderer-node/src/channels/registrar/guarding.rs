@@ -26,9 +26,9 @@ impl Inner {
         if let Some(us) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
             signers.learn(us, self.keys.identity.serialised().clone());
         }
-        let flaws = guard::flaws(&join.config, Known { signers: &signers, settings: self.hosting.settings() });
-        flaws.first().map_or(Ok(()), |flaw| {
-            Err(format!("{flaw}. Make a new genesis block; if the channel exists, join with its newest config block"))
+        let known = Known { signers: &signers, settings: self.hosting.settings() };
+        guard::check_genesis(&join.config, known).map_err(|flaw| {
+            format!("{flaw}. Make a new genesis block; if the channel exists, join with its newest config block")
         })
     }
 
