@@ -20,24 +20,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.component }} of {{ $labels.instance }} is not ready; /readyz says why"
+          summary: "{{ $labels.component }} of {{ $labels.instance }} is not ready; /readyz?all says why"
       - alert: OrdererChannelFailed
-        expr: participation_status == 3
+        expr: min by (instance, channel) (ordering_channel_serving{state="stuck"}) == 0
+        for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "joining or removing channel {{ $labels.channel }} failed on {{ $labels.instance }}"
+          summary: "channel {{ $labels.channel }} is stuck on {{ $labels.instance }}; /readyz?all gives cause and remedy"
       - alert: OrderingNoQuorum
-        expr: ordering_has_quorum == 0
+        expr: min by (instance, channel) (ordering_channel_serving{reason=~"no_quorum|too_few_vote"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is linked with too few nodes of group {{ $labels.group }}"
+          summary: "{{ $labels.instance }} hears too few voting consenters of channel {{ $labels.channel }}"
       - alert: OrderingStandstill
-        expr: ordering_request_age_seconds > 15
+        expr: min by (instance, channel) (ordering_channel_serving{reason="standstill"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "requests wait on {{ $labels.instance }} and are not ordered"
+          summary: "requests wait on {{ $labels.instance }}, and channel {{ $labels.channel }} orders nothing"
       - alert: OrderingLeaderKeepsChanging
         expr: sum by (instance, group) (increase(ordering_regency_changes[10m])) > 5
         labels: {severity: warning}
@@ -70,16 +71,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} lost its disk and has not been readmitted to group {{ $labels.group }}"
+          summary: "{{ $labels.instance }} does not vote in group {{ $labels.group }}: it is new to the group, or has no journal of it"
       - alert: OrdererBehind
-        expr: max by (channel) (ledger_blockchain_height{job="orderer"}) - on (channel) group_right () ledger_blockchain_height{job="orderer"} > 100
+        expr: min by (instance, channel) (ordering_channel_serving{reason=~"behind|fetching"}) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} blocks behind in channel {{ $labels.channel }}"
+          summary: "{{ $labels.instance }} is behind in channel {{ $labels.channel }}"
       - alert: OrdererBlocksNotCertified
-        expr: ledger_blockchain_height - ordering_certified_height > 0
-        for: 2m
+        expr: min by (instance, channel) (ordering_channel_serving{reason=~"too_few_sign|policy|not_certified"}) == 0
+        for: 30s
         labels: {severity: critical}
         annotations:
           summary: "blocks of channel {{ $labels.channel }} lack signatures on {{ $labels.instance }}: peers do not get them"

@@ -6,6 +6,8 @@
 #![doc(hidden)]
 
 pub mod guard;
+pub mod report;
+pub mod serving;
 mod signers;
 
 pub use self::signers::Signers;

@@ -176,6 +176,7 @@ impl Validation {
         let header_type = Some(envelope.header_type());
         let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
         let contents = match &channel {
+            // Anybody may get this answer, so it leaves the details to the operator's status report.
             None if channels.is_expected(envelope.channel_id()) => {
                 Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
             }
@@ -201,7 +202,7 @@ impl Validation {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
                 Contents::Update(update) => Admissible::Update(update),
             };
-            check_ready(&channel)?;
+            check_ready(&channel, matches!(what, Admissible::Update(_)))?;
             Ok(Admitted { channel, what })
         };
         Judged { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
@@ -261,12 +262,18 @@ fn reject_without_signer() -> Refusal {
     Refusal::new(Status::ServiceUnavailable, info)
 }
 
-/// Anybody may get this answer, so it leaves the details to the operator's status report.
 fn reject_here(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
-fn check_ready(channel: &Channel) -> Result<(), Refusal> {
+/// In a node the verdict decides. A standalone frontend has only its outages and the channel's state.
+fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
+    if let Some(why) = channel.refusal(is_update) {
+        return Err(reject_here(channel.id().as_str(), &why));
+    }
+    if channel.has_outage(Outage::Unserved) {
+        return Err(reject_here(channel.id().as_str(), "too few of its nodes serve it; their /readyz says why"));
+    }
     if channel.has_outage(Outage::RejectedIdentity) {
         return Err(reject_here(channel.id().as_str(), "the channel does not accept the identity of this node"));
     }

@@ -10,6 +10,7 @@ mod governed;
 mod level;
 mod outage;
 pub mod room;
+mod service;
 pub mod settings;
 mod trace_trail;
 pub mod traffic;
@@ -36,6 +37,7 @@ use self::governed::Governed;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
 use self::outage::Outages;
+use self::service::Service;
 use self::settings::{ChannelSettings, FileSettings};
 use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
@@ -93,6 +95,7 @@ pub struct Channel {
     ledger: Arc<Ledger>,
     state: watch::Sender<ChannelState>,
     outages: Outages,
+    service: Service,
     signers: ArcSwap<Signers>,
     governed: Governed,
     level: ChannelLevel,
@@ -202,6 +205,7 @@ impl Channels {
             ledger,
             state: watch::Sender::new(ChannelState::Opening),
             outages: Outages::default(),
+            service: Service::default(),
             signers: ArcSwap::default(),
             governed: Governed::default(),
             level: ChannelLevel::default(),

@@ -29,6 +29,7 @@ pub mod ports;
 pub mod process;
 pub mod processors;
 mod result_files;
+pub mod serving;
 pub mod sim;
 pub mod site;
 pub mod skip;

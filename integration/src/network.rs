@@ -292,6 +292,9 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        if self.failure.is_none() {
+            self.site.assert_serving_is_true();
+        }
         // Like the text of a panic, it stands before the logs, where an excerpt of the output still has it.
         if let Some(failure) = &self.failure {
             eprintln!("--- failed: {failure}");

@@ -10,6 +10,7 @@ mod frontends;
 mod keyring;
 mod levels;
 mod own;
+mod reports;
 #[cfg(test)]
 pub(crate) mod test_authority;
 #[cfg(test)]

@@ -15,6 +15,7 @@ mod measurements;
 mod metrics;
 mod page;
 pub mod prune;
+mod readiness;
 mod report;
 mod routes;
 pub mod settings;
@@ -27,9 +28,10 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-pub use self::health::{Component, FailedCheck, health, readiness};
+pub use self::health::{FailedCheck, health};
 pub use self::measurements::{ChannelMeasurements, GroupMeasurements, Measurements};
 pub use self::metrics::render;
+pub use self::readiness::{Component, readiness};
 pub use self::report::CertificateEnd;
 pub use self::routes::router;
 pub use self::snapshot::{

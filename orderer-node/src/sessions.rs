@@ -189,6 +189,7 @@ where
         credits: BTreeMap::new(),
         fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
         waiting: WaitingRoom::default(),
+        reporting: None,
     };
     let ended = tokio::select! {
         ended = session.read(reader) => ended,

@@ -16,6 +16,12 @@ pub enum Outage {
     /// The block signatures of this node do not count: envelopes are refused, and readers get only the blocks that are
     /// here.
     RejectedIdentity,
+    /// The node has not served the channel for its election timeout: readers get only the blocks that are here.
+    #[doc(hidden)]
+    Stalled,
+    /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.
+    #[doc(hidden)]
+    Unserved,
 }
 
 /// A set of outages. Every envelope reads it, so it takes no lock.

@@ -161,7 +161,7 @@ impl Frontend {
         let (id, session_window) = (key.id(), setup.session_window);
         let origin = Origin { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
-        let subscriptions = Arc::new(Subscriptions::new(view.clone()));
+        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group)));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(Stage::Relay.follow(relay_task.run(stop.clone())));
         let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
@@ -174,6 +174,7 @@ impl Frontend {
                 hello: hello.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
+                is_standalone: bodies != Bodies::SharedLedger,
                 is_resting: is_resting.clone(),
                 stop: stop.clone(),
             };

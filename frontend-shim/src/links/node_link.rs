@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use blockcutter::Level;
 use bytes::Bytes;
+use channel_life::report::FrontendReport;
 use frontend_client::limits::{
     PING_INTERVAL, RECONNECT_AFTER_MAX, RECONNECT_AFTER_MIN, REPORT_INTERVAL, SILENCE_MAX, WELCOME_BYTES_MAX,
     WELCOME_TIMEOUT,
@@ -37,6 +38,9 @@ use crate::links::relay::LinkEvent;
 use crate::links::subscriptions::Subscriptions;
 use crate::release::{Notice, RELEASE_NOTICE};
 
+/// A release that knows a higher level sends reports.
+const HIGHEST_WITHOUT_REPORTS: Level = Level(4);
+
 /// How a node is reached.
 pub(crate) enum Transport {
     /// By TLS over TCP, again and again.
@@ -57,6 +61,8 @@ pub(crate) struct NodeLink {
     pub(crate) hello: Bytes,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
+    /// Does this frontend run apart from the nodes, so that they report to it?
+    pub(crate) is_standalone: bool,
     /// Is it of no concern that the node is gone?
     pub(crate) is_resting: Arc<AtomicBool>,
     pub(crate) stop: CancellationToken,
@@ -152,6 +158,9 @@ impl NodeLink {
         let session = OpenSession::begin(self, writer).await;
         send(&session.outbox, notice.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
+        if notice.is_none() || !self.is_standalone {
+            self.subscriptions.expect_no_report(&self.node);
+        }
         tracing::info!("session with {} stands", self.node.record.name());
         let outcome = self.listen(&mut reader, &session.outbox, notice).await;
         session.end(self).await;
@@ -196,7 +205,16 @@ impl NodeLink {
 
     async fn on_frame(&self, frame: Frame) -> Result<(), LinkError> {
         match frame.kind {
-            RELEASE_NOTICE => self.subscriptions.on_level(&self.node, Notice::decode(frame.payload)?.level),
+            RELEASE_NOTICE => {
+                let notice = Notice::decode(frame.payload)?;
+                self.subscriptions.on_level(&self.node, notice.level);
+                if notice.highest <= HIGHEST_WITHOUT_REPORTS {
+                    self.subscriptions.expect_no_report(&self.node);
+                }
+            }
+            FrontendReport::KIND => {
+                self.subscriptions.on_report(&self.node, Some(FrontendReport::decode(frame.payload)?));
+            }
             COOPERATES => self.node.on_cooperates(),
             FIRST_NOTICE.. => {}
             _ => self.on_message(ToFrontend::decode(frame)?).await?,
@@ -300,6 +318,7 @@ impl OpenSession {
     async fn end(self, link: &NodeLink) {
         drop(self.writer);
         link.node.close();
+        link.subscriptions.on_report(&link.node, None);
         link.tell_relay(LinkEvent::Disconnected(link.node.replica)).await;
     }
 }

@@ -13,7 +13,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fabric_channel::{ChannelConfig, ConsensusType, go_duration};
+use fabric_channel::go_duration;
 use mod_smart::{View, Voters};
 use tokio::time::MissedTickBehavior;
 
@@ -42,7 +42,7 @@ impl QuorumWatch {
         loop {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
-            let timeouts: Vec<_> = channels.iter().map(|channel| election_timeout(&channel.config())).collect();
+            let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
             if timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
             } else {
@@ -92,20 +92,4 @@ impl QuorumWatch {
     }
 }
 
-/// How long an orderer of Fabric goes without word of a leader, at the least, before it stands for election. None on
-/// type BFT.
-fn election_timeout(config: &ChannelConfig) -> Option<Duration> {
-    let ConsensusType::EtcdRaft { metadata } = config.consensus() else { return None };
-    let configured = metadata.options.as_ref().and_then(|options| {
-        go_duration::parse_positive(&options.tick_interval).ok()?.checked_mul(options.election_tick)
-    });
-    Some(configured.filter(|timeout| !timeout.is_zero()).unwrap_or(ELECTION_TIMEOUT_DEFAULT).max(ELECTION_TIMEOUT_MIN))
-}
-
 const TICK: Duration = Duration::from_millis(250);
-
-/// That of `configtxgen`: ten ticks of 500 ms.
-const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-
-/// Long enough for TCP to send a lost heartbeat again, several times.
-const ELECTION_TIMEOUT_MIN: Duration = Duration::from_secs(2);

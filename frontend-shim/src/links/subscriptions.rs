@@ -1,19 +1,22 @@
 //! Dispatches the nodes' messages to a frontend's channels.
 //!
 //! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
-//! as open with the same genesis block as here: one of them is correct.
+//! as open with the same genesis block as here: one of them is correct. A standalone frontend takes none while nodes
+//! report that they do not serve the channel, unless a correct one is among the others.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use block_store::group::OrderingGroup;
 use blockcutter::Level;
+use channel_life::report::{FrontendReport, is_unserved};
 use fabric_proto::ChannelId;
 use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
-use mod_smart::{ReplicaId, View, Voters};
+use mod_smart::{ReplicaId, Voters};
 
-use crate::channels::{Channel, ChannelState};
+use crate::channels::{Channel, Outage};
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
@@ -21,7 +24,7 @@ use crate::links::node_handle::NodeHandle;
 /// The channels of a frontend.
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
-    view: View,
+    group: Arc<OrderingGroup>,
     state: Mutex<State>,
 }
 
@@ -33,12 +36,16 @@ struct State {
     opened: Vec<BTreeMap<ChannelId, [u8; 32]>>,
     /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
+    /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
+    /// known.
+    reports: Vec<Option<FrontendReport>>,
 }
 
 impl Subscriptions {
-    pub(crate) fn new(view: View) -> Self {
-        let (opened, levels) = (vec![BTreeMap::new(); view.n()], vec![Level::FIRST; view.n()]);
-        Self { view, state: Mutex::new(State { inboxes: BTreeMap::new(), opened, levels }) }
+    pub(crate) fn new(group: Arc<OrderingGroup>) -> Self {
+        let n = group.view().n();
+        let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
+        Self { group, state: Mutex::new(State { inboxes: BTreeMap::new(), opened, levels, reports }) }
     }
 
     /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
@@ -51,6 +58,7 @@ impl Subscriptions {
         }
         inbox.channel().level().on_reported(self.level(&state));
         state.inboxes.insert(id.clone(), inbox.clone());
+        self.follow_reports(&state, inbox.channel());
         self.open_if_enough(&state, &id);
         drop(state);
         inbox.extend_credit();
@@ -61,6 +69,7 @@ impl Subscriptions {
     pub(crate) fn remove(&self, id: &ChannelId) {
         let removed = self.lock().inboxes.remove(id);
         if let Some(inbox) = removed {
+            inbox.channel().set_outage(Outage::Unserved, false);
             inbox.unsubscribe();
         }
     }
@@ -124,6 +133,40 @@ impl Subscriptions {
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
+    /// Records a node's report, or that its session has ended.
+    pub(crate) fn on_report(&self, node: &NodeHandle, report: Option<FrontendReport>) {
+        let mut state = self.lock();
+        if state.reports[node.replica.index()] == report {
+            return;
+        }
+        state.reports[node.replica.index()] = report;
+        for (id, inbox) in &state.inboxes {
+            self.follow_reports(&state, inbox.channel());
+            self.open_if_enough(&state, id);
+        }
+    }
+
+    /// A node that sends no report counts as serving all that is open at it.
+    pub(crate) fn expect_no_report(&self, node: &NodeHandle) {
+        if self.lock().reports[node.replica.index()].is_none() {
+            self.on_report(node, Some(FrontendReport::default()));
+        }
+    }
+
+    fn follow_reports(&self, state: &State, channel: &Channel) {
+        let reports = || state.reports.iter().zip(self.group.view().replicas());
+        let reports = || reports().filter_map(|(report, replica)| Some((replica, report.as_ref()?)));
+        for (replica, report) in reports() {
+            if let Some(consenter) = self.group.consenter(replica) {
+                channel.note_reported_signer(consenter, &report.signer);
+            }
+        }
+        let is_unserved = is_unserved(self.group.view(), reports(), channel.id());
+        if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
+            tracing::warn!("channel {}: too few of its nodes serve it; envelopes are refused", channel.id());
+        }
+    }
+
     /// Records the level that a node reports as in force.
     pub(crate) fn on_level(&self, node: &NodeHandle, level: Level) {
         let (mut state, level) = (self.lock(), level.min(Level::HIGHEST));
@@ -135,7 +178,7 @@ impl Subscriptions {
     }
 
     fn level(&self, state: &State) -> Level {
-        Level::vouched(&self.view, |replica| state.levels[replica.index()])
+        Level::vouched(self.group.view(), |replica| state.levels[replica.index()])
     }
 
     /// A node has pushed a block.
@@ -151,18 +194,17 @@ impl Subscriptions {
 
     fn open_if_enough(&self, state: &State, id: &ChannelId) {
         let Some(inbox) = state.inboxes.get(id) else { return };
-        let channel = inbox.channel();
-        if channel.state() == ChannelState::Opening && self.is_said_to_be_open(state, inbox) {
-            tracing::info!("channel {id} is open");
-            channel.enter_state(ChannelState::Open);
+        if self.is_said_to_be_open(state, inbox) {
+            inbox.channel().on_said_to_be_open();
         }
     }
 
     fn is_said_to_be_open(&self, state: &State, inbox: &Inbox) -> bool {
         let id = inbox.channel().id();
         let says_so = |replica: &ReplicaId| state.opened[replica.index()].get(id) == Some(&inbox.genesis());
-        let voters: Voters = self.view.replicas().filter(says_so).collect();
-        self.view.is_any_correct(voters)
+        let has_reported = |replica: &ReplicaId| state.reports[replica.index()].is_some();
+        let voters: Voters = self.group.view().replicas().filter(says_so).filter(has_reported).collect();
+        self.group.view().is_any_correct(voters)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -80,8 +80,10 @@ async fn a_channel_that_is_removed_is_gone_there_goes_on_elsewhere_and_can_be_jo
     nodes.order(1, "first", 20).await;
 
     let info = nodes.at(2).join(genesis).await.unwrap();
-    assert_eq!((info.relation, info.status), (ConsensusRelation::Consenter, Status::Active));
+    assert_eq!(info.relation, ConsensusRelation::Consenter);
+    assert!(info.status == Status::Onboarding || info.height > 1, "it is active only with its blocks: {info:?}");
     nodes.order(2, "first", 20).await;
+    assert_eq!(nodes.at(2).info(&first).unwrap().status, Status::Active);
     let chain = nodes.one_chain("first", &[1, 2, 3, 4]).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 60);
 }

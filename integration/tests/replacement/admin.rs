@@ -1,5 +1,6 @@
 //! A minimal client for the HTTP endpoints of an orderer.
 
+use anyhow::Context as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -25,6 +26,11 @@ pub async fn get(port: u16, path: &str) -> Answer {
     ask(port, &format!("GET {path} HTTP/1.1\r\n"), &[]).await
 }
 
+/// None if nothing answers at the port.
+pub async fn try_get(port: u16, path: &str) -> Option<Answer> {
+    try_ask(port, &format!("GET {path} HTTP/1.1\r\n"), &[]).await.ok()
+}
+
 pub async fn delete(port: u16, channel: &str) -> Answer {
     ask(port, &format!("DELETE /participation/v1/channels/{channel} HTTP/1.1\r\n"), &[]).await
 }
@@ -37,12 +43,17 @@ pub async fn join(port: u16, block: &[u8]) -> Answer {
 }
 
 async fn ask(port: u16, head: &str, body: &[u8]) -> Answer {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    try_ask(port, head, body).await.unwrap()
+}
+
+async fn try_ask(port: u16, head: &str, body: &[u8]) -> anyhow::Result<Answer> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let head = format!("{head}Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
-    stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
+    stream.write_all(&[head.as_bytes(), body].concat()).await?;
     let mut received = Vec::new();
-    stream.read_to_end(&mut received).await.unwrap();
-    let end = received.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
-    let status = std::str::from_utf8(&received[9..12]).unwrap().parse().unwrap();
-    Answer { status, head: String::from_utf8_lossy(&received[..end]).into_owned(), body: received[end + 4..].to_vec() }
+    stream.read_to_end(&mut received).await?;
+    let end = received.windows(4).position(|window| window == b"\r\n\r\n").context("a head")?;
+    let status = std::str::from_utf8(&received[9..12])?.parse()?;
+    let (head, body) = (String::from_utf8_lossy(&received[..end]).into_owned(), received[end + 4..].to_vec());
+    Ok(Answer { status, head, body })
 }

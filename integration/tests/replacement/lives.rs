@@ -94,6 +94,7 @@ impl Life {
                 self.rise().await;
             }
             self.take(step, id).await;
+            self.orderers.assert_serving_is_true();
             if self.plan.has_short_rest && matches!(step, Step::Move | Step::Replace) {
                 // The next step comes before the old group ends, meanwhile, or afterwards.
                 tokio::time::sleep(SHORT_REST.mul_f64(0.7 + self.random.f64())).await;

@@ -6,6 +6,7 @@ mod folders;
 pub mod new_tls;
 mod place;
 mod processes;
+mod serving;
 mod setup;
 mod updates;
 
@@ -88,10 +89,11 @@ impl Orderers {
         self.place.port + 2 * PLACES + id - 1
     }
 
+    /// Waits for what the runbooks wait for.
     pub async fn wait_until_ready(&self, id: u16) {
         let since = Instant::now();
-        while get(self.operations(id), "/readyz").await.status != 200 {
-            let why = get(self.operations(id), "/readyz").await.text();
+        while get(self.operations(id), "/readyz?all").await.status != 200 {
+            let why = get(self.operations(id), "/readyz?all").await.text();
             assert!(since.elapsed() < PATIENCE, "orderer {id}: {why}");
             tokio::time::sleep(POLL).await;
         }

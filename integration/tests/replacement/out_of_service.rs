@@ -3,6 +3,7 @@
 mod client_certificates;
 mod identity;
 mod quorum;
+mod serving;
 
 use std::fs;
 use std::time::Duration;
@@ -98,7 +99,7 @@ impl Orderers {
     async fn wait_for_warning(&self, id: u16, warning: &str) {
         let is_there = async || Ok(get(self.operations(id), "/status.json").await.text().contains(warning));
         wait_until(warning, is_there).await.unwrap();
-        self.wait_until_ready(id).await;
+        wait_until("it is ready", async || Ok(get(self.operations(id), "/readyz").await.status == 200)).await.unwrap();
     }
 
     async fn assert_sends_away(&self, id: u16, why: &str) {

@@ -61,7 +61,7 @@ impl std::fmt::Display for StopReason {
             Self::Overtaken => "a request was left behind",
             Self::Slow => "the leader was too slow",
             Self::Joined => "others asked for it",
-            Self::Readmission => "a replica that lost its disk is readmitted",
+            Self::Readmission => "a non-voting replica is admitted",
             Self::Shown => "a later regency had begun",
             Self::HandedOver => "the leader handed over",
             Self::Resigned => "the leader restarted and resigned",

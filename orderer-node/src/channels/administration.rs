@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use crate::channels::participation::{
-    BlockChoice, ChannelInfo, ConsensusRelation, FetchError, JoinBlock, JoinError, RemoveError, UpdateError,
+    BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError, RemoveError,
+    UpdateError,
 };
 use crate::channels::registrar::Registrar;
 
@@ -30,7 +31,7 @@ pub struct Administration {
 impl Administration {
     /// Why a channel that is joined is not served, unless that is as it should be.
     fn out_of_service(&self, id: &ChannelId) -> Option<String> {
-        if self.channels.find(id.as_str()).is_some() {
+        if self.channels.find(id.as_str()).is_some() || self.registrar.info(id)?.status != ChannelStatus::Failed {
             return None;
         }
         self.registrar.failure(id).map(|why| format!("channel {id} is out of service at this node: {why}"))

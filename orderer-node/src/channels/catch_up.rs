@@ -98,7 +98,7 @@ struct Shared {
     faults: Faults,
     limits: CatchUpLimits,
     /// Bounds how many channels fetch at once.
-    places: Semaphore,
+    places: Arc<Semaphore>,
     counts: Counts,
 }
 
@@ -140,7 +140,7 @@ impl BlockCatchUp {
     #[must_use]
     pub fn new(setup: CatchUpSetup) -> Self {
         let CatchUpSetup { group, sources, signer, verify, faults, limits } = setup;
-        let places = Semaphore::new(limits.channels_at_once);
+        let places = Arc::new(Semaphore::new(limits.channels_at_once));
         let shared = Shared { group, sources, signer, verify, faults, limits, places, counts: Counts::default() };
         let stop = CancellationToken::new();
         let until_last = Arc::new(stop.clone().drop_guard());

@@ -37,7 +37,7 @@ pub trait Registrar: Send + Sync + 'static {
     /// What a channel is to this node; `None` if it has not joined it.
     fn info(&self, id: &ChannelId) -> Option<ChannelInfo>;
 
-    /// Why a channel has failed here, if it has and that is known.
+    /// Why this node does not do its work for a channel, if that is so and the cause is known.
     fn failure(&self, _id: &ChannelId) -> Option<String> {
         None
     }

@@ -20,13 +20,13 @@ mod former_groups;
 mod guarding;
 mod hosting;
 mod idle_groups;
-mod info;
 mod join_block;
 mod ledgers;
 mod move_detection;
 mod opening;
 pub(crate) mod recovery;
 mod role;
+mod serving;
 mod sources;
 mod startup;
 mod store;
@@ -46,6 +46,7 @@ use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
+use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, Channels};
 use frontend_shim::identity::signing::SigningKey;
@@ -53,12 +54,14 @@ use mod_smart::GroupId;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::fitness::Seat;
+use self::fitness::{Seat, TlsKeys};
 use self::follower::{Follower, Progress};
 use self::hosting::Arrival;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, Membership, OurKeys};
 use self::ledgers::{FolderLocks, OpenLedgers};
+use self::serving::Judges;
+pub(crate) use self::serving::Service;
 use self::sources::Puller;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
@@ -88,7 +91,7 @@ pub struct Registrar(Arc<Inner>);
 struct Inner {
     data_dir: PathBuf,
     keys: OurKeys,
-    tls: Option<TlsIdentity>,
+    tls_keys: TlsKeys,
     puller: Puller,
     channels: Channels,
     hosting: Hosting,
@@ -100,6 +103,7 @@ struct Inner {
     change: tokio::sync::Mutex<()>,
     folders: FolderLocks,
     open_ledgers: OpenLedgers,
+    judges: Judges,
 }
 
 /// What a channel is here.
@@ -108,12 +112,14 @@ enum Entry {
     Consenter {
         group: GroupId,
         channel: Arc<JoinedChannel>,
+        /// Did it enter with a chain of Fabric's orderers that the group had still to take up?
+        awaits_takeover: bool,
         /// Wait for the channel to move, and for the group to go on with one that was taken over.
         _tasks: Vec<AbortOnDropHandle<()>>,
     },
     Follower {
         following: Following,
-        _tasks: [AbortOnDropHandle<()>; 2],
+        _tasks: [AbortOnDropHandle<()>; 3],
     },
     /// Its blocks are here, and it is changing its role or its group.
     Changing {
@@ -158,13 +164,16 @@ impl Registrar {
     /// As [`Self::start`].
     pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
+        let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
+        let cluster = tls_key.as_ref().map(|key| key.spki_der().to_vec().into());
+        let tls_keys = TlsKeys::new(hosting.mesh_identity.clone(), cluster.or(listener));
         let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
         let puller = Puller::new(Arc::clone(&hosting.identity), &hosting.mesh_identity, tls.as_ref());
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         let registrar = Self(Arc::new(Inner {
             data_dir,
             keys,
-            tls,
+            tls_keys,
             puller,
             channels,
             hosting: Hosting::new(hosting, life.level),
@@ -174,6 +183,7 @@ impl Registrar {
             change: tokio::sync::Mutex::default(),
             folders: FolderLocks::default(),
             open_ledgers: OpenLedgers::default(),
+            judges: Judges::new(),
         }));
         let inner = Arc::downgrade(&registrar.0);
         registrar.0.channels.set_expected(move |name| {
@@ -184,6 +194,8 @@ impl Registrar {
         let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut joins).map(|()| joins));
         let joins = taking_over.await.context("taking over chains")??;
         registrar.0.take_up(joins.joined).await?;
+        registrar.0.judges.resume(registrar.list());
+        tokio::spawn(serving::watch(Arc::downgrade(&registrar.0)));
         tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
         tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life));
         Ok(registrar)
@@ -204,20 +216,20 @@ impl Registrar {
     /// The state of a channel at this node.
     #[must_use]
     pub fn info(&self, id: &ChannelId) -> Option<ChannelInfo> {
-        self.0.entries().get(id).map(|entry| entry.info(id, self.0.hosting.collects()))
+        self.0.service(id).map(|service| service.info)
     }
 
-    /// Why this node cannot do its work for a channel, if it cannot. May read files.
+    /// Why this node cannot do its work for a channel, and what to do about it.
     #[must_use]
     pub fn failure(&self, id: &ChannelId) -> Option<String> {
-        let reasons = self.0.findings(id).failures;
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+        let verdict = self.0.service(id)?.verdict;
+        matches!(verdict, Verdict::Waiting(_) | Verdict::Stuck(_)).then(|| verdict.to_string())
     }
 
     /// What is wrong with this node on its channels, although it does its work. May read files.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let of_channel = |id: ChannelId| {
-            let warnings = self.0.findings(&id).warnings.into_iter().chain(self.0.guard_warnings(&id));
+            let warnings = self.0.warnings(&id).into_iter().chain(self.0.guard_warnings(&id));
             warnings.map(move |warning| format!("channel {id}: {warning}"))
         };
         self.list().into_iter().flat_map(of_channel).collect()
@@ -241,6 +253,8 @@ impl Registrar {
         let _change = inner.change.lock().await;
         match inner.entries().get(&id) {
             None => {}
+            // A join may cure a takeover that has failed.
+            Some(Entry::Failed { .. }) if inner.store.has(&id).is_ok_and(|has| !has) => {}
             Some(Entry::Removing) => return Err(JoinError::PendingRemoval),
             Some(_) => return Err(JoinError::AlreadyExists),
         }
@@ -283,25 +297,28 @@ impl Inner {
     async fn join(self: &Arc<Self>, id: &ChannelId, join: JoinBlock) -> anyhow::Result<ChannelInfo> {
         let had_ledger = self.ledger_dir(id).exists();
         self.store.keep(id, &join.encoded).context("cannot keep the join block")?;
+        let failed_takeover = self.entries().remove(id);
+        self.judges.forget(id);
         if let Err(error) = self.enter(join, 0).await {
             self.undo_join(id, had_ledger).await?;
+            self.entries().extend(failed_takeover.map(|entry| (id.clone(), entry)));
             return Err(error);
         }
-        let collects = self.hosting.collects();
-        self.entries()
-            .get(id)
-            .map(|entry| entry.info(id, collects))
-            .context("the channel was removed while it was joined")
+        self.service(id).map(|service| service.info).context("the channel was removed while it was joined")
     }
 
     async fn remove(&self, id: &ChannelId, entry: Option<Entry>) -> anyhow::Result<()> {
         self.spend_mark(id)?;
-        self.store.begin_removal(id).context("cannot note the removal")?;
+        let has_join_block = self.store.has(id)?;
+        if has_join_block {
+            self.store.begin_removal(id).context("cannot note the removal")?;
+        }
         tracing::info!(channel = %id, "removing the channel");
         self.leave(id, entry).await;
         let _folder = self.folders.of(id).write_owned().await;
-        self.finish_removal(id)?;
+        if has_join_block { self.finish_removal(id) } else { self.throw_away_ledger(id) }?;
         self.entries().remove(id);
+        self.judges.forget(id);
         Ok(())
     }
 
@@ -367,6 +384,7 @@ impl Inner {
     /// Undoes a failed join. A ledger that existed before the join stays.
     async fn undo_join(&self, id: &ChannelId, had_ledger: bool) -> anyhow::Result<()> {
         let entry = self.entries().remove(id);
+        self.judges.forget(id);
         self.leave(id, entry).await;
         if had_ledger {
             self.close_ledger(id);

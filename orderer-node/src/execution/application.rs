@@ -164,6 +164,7 @@ impl Application {
         };
         let span = (stretch.opened_at.number, tip);
         self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, span, refuse)?;
+        channel.served.note_taken_up(tip.number + 1);
         if let Some(chain) = self.ordering.chain(id) {
             channel.served.install_config(Arc::clone(chain.config()));
         }
@@ -409,6 +410,7 @@ impl Application {
         self.counts.blocks += 1;
         self.counts.envelopes += block.data.len() as u64;
         let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
+        channel.served.note_cut(block.header.number + 1);
         if block.header.number < channel.ledger.height() {
             // A block that is pruned or lost is compared through the hash in the next one that is here.
             if channel.ledger.header_hash(block.header.number)?.is_some_and(|hash| hash != block.header.hash()) {
@@ -473,7 +475,7 @@ fn refuse_other_chain(id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> 
         _ if channel.is_taken_over => "the other consenters went on with this channel before a block that is here",
         _ => "this ordering group has made other blocks of the channel than those that are here",
     };
-    tracing::error!(channel = %id, height = channel.ledger.height(), %fault, "{what}; remove it here and join it again");
+    tracing::error!(channel = %id, height = channel.ledger.height(), %fault, "{what}");
     channel.open.send_replace(false);
     channel.is_refused.send_replace(true);
     Ok(())

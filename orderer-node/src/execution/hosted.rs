@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use futures::future::BoxFuture;
 use mod_smart::checkpoint::Snapshot;
-use mod_smart::{Decision, Event, Regency, ReplicaId, Tentative};
+use mod_smart::{Decision, Event, InstanceId, Regency, ReplicaId, Tentative};
 use replica_host::mesh::MeshHandle;
 use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{oneshot, watch};
@@ -63,7 +63,10 @@ impl replica_host::Application for OrderingService {
     type Control = Control;
 
     async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
+        let instance = decision.instance;
+        self.keyring.reports().note_executed(Some(InstanceId(instance.0.saturating_sub(1))));
         self.application.deliver(decision).await?;
+        self.keyring.reports().note_executed(Some(instance));
         self.counts.send_replace(self.application.counts());
         Ok(())
     }
@@ -81,6 +84,7 @@ impl replica_host::Application for OrderingService {
     }
 
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
+        self.keyring.reports().note_executed(None);
         self.application.restore(snapshot)
     }
 
@@ -93,8 +97,13 @@ impl replica_host::Application for OrderingService {
             resubmissions.are_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
-                // A channel that is removed meanwhile needs no blocks any more.
-                if channel.is_stored(*height).await {
+                // A channel that is removed meanwhile needs no blocks any more. One that is stuck for lack of blocks
+                // counts as not joined, or it would keep the whole group from cutting its journals.
+                let is_kept = tokio::select! {
+                    is_stored = channel.is_stored(*height) => is_stored,
+                    () = channel.lacks_blocks_for_good() => true,
+                };
+                if is_kept {
                     stored.push(Arc::clone(&channel.ledger));
                 }
             }

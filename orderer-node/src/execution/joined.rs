@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::Command;
+use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
 use tokio::sync::watch;
@@ -64,6 +65,16 @@ impl JoinedChannel {
         tokio::select! {
             tip = moved.wait_for(Option::is_some) => *tip.ok()?,
             () = self.removed() => None,
+        }
+    }
+
+    /// Waits until the channel is stuck while its ledger lacks blocks.
+    pub(crate) async fn lacks_blocks_for_good(&self) {
+        let mut changes = self.served.watch_state();
+        let is_stuck = || matches!(self.served.verdict().as_deref(), Some(Verdict::Stuck(_)));
+        while !(is_stuck() && self.ledger.missing().is_some()) {
+            // The channel owns the sender, so the wait cannot fail.
+            let _ = changes.changed().await;
         }
     }
 

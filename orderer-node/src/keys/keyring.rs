@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use super::frontend_admission::{self, AdmitError, FrontendAdmission};
 use super::frontends::Frontends;
 use super::levels::Levels;
+use super::reports::Reports;
 
 /// The keys that one replica accepts.
 pub struct NodeKeyring {
@@ -36,6 +37,7 @@ pub struct NodeKeyring {
     admission: FrontendAdmission,
     frontends: Frontends,
     levels: Levels,
+    reports: Reports,
     changes: watch::Sender<u64>,
 }
 
@@ -48,6 +50,7 @@ impl NodeKeyring {
         Self {
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(verifier_of_bindings).collect())),
             levels: Levels::new(group, pins),
+            reports: Reports::new(),
             admission: FrontendAdmission::new(group, authorities),
             frontends: Frontends::default(),
             changes: watch::Sender::new(0),
@@ -70,6 +73,11 @@ impl NodeKeyring {
     /// What the members have signed about levels.
     pub(crate) const fn levels(&self) -> &Levels {
         &self.levels
+    }
+
+    /// What the members say about the work that they can do.
+    pub(crate) const fn reports(&self) -> &Reports {
+        &self.reports
     }
 
     /// Admits a frontend that has connected, and announces it from now on. Returns whether it is new. Call it at the
@@ -170,14 +178,21 @@ impl Announcements for NodeKeyring {
     }
 
     fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
-        self.levels.frames_of(me)
+        // The report goes first: who hears another notice before it takes the sender for an earlier release.
+        [self.reports.frame()].into_iter().chain(self.levels.frames_of(me)).collect()
+    }
+
+    fn urgent_notices(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.reports.news())
     }
 
     fn on_notice(&self, me: ReplicaId, from: ReplicaId, notice: Frame) -> Result<Option<String>, CodecError> {
+        self.reports.on_notice(from, notice.kind, &notice.payload)?;
         self.levels.on_notice(me, from, notice)
     }
 
     fn forget_notices(&self, from: ReplicaId) {
+        self.reports.on_link(from);
         self.levels.record(from, None);
         self.levels.record_release(from, None);
     }

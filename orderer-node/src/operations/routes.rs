@@ -3,14 +3,15 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::http::{Method, Request, StatusCode};
+use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{any, get};
 use axum::{Json, Router, middleware};
 use serde::{Deserialize, Serialize};
 
+use super::readiness::Question;
 use super::report::rfc3339;
-use super::{Component, FailedCheck, Operations, health, metrics, page, readiness};
+use super::{Component, FailedCheck, Operations, health, metrics, page};
 use crate::operations::http_server::{read_body, require_certificate};
 
 /// The endpoint as a router.
@@ -59,10 +60,10 @@ async fn on_healthz(State(operations): State<Operations>) -> Response {
     uncached((code, Json(Health { status, time: rfc3339(snapshot.time), failed_checks })))
 }
 
-async fn on_readyz(State(operations): State<Operations>) -> Response {
+async fn on_readyz(State(operations): State<Operations>, uri: Uri) -> Response {
     let snapshot = operations.observed.snapshot();
-    let components = readiness(&snapshot);
-    let (code, status) = verdict(components.iter().all(|component| component.ready));
+    let (is_ready, components) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
+    let (code, status) = verdict(is_ready);
     uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
 }
 

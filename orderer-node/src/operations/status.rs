@@ -12,6 +12,7 @@ mod levels;
 mod node_report;
 mod ordering;
 mod round_trips;
+mod service;
 mod text;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
 use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::round_trips::RoundTripReport;
+pub(crate) use self::service::ServiceReport;
 pub use self::text::text;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
@@ -60,6 +62,8 @@ impl NodeStatus {
         if let Some(key) = self.registrar.hosting().identity().key().token() {
             frontend_shim::process::status::TokenReport::add_to(&mut client_side, key);
         }
+        let services: Vec<_> = self.registrar.services().iter().map(ServiceReport::of).collect();
+        section(&mut client_side.sections, ServiceReport::SECTION, &services);
         let warnings = self.registrar.warnings();
         if !warnings.is_empty() {
             section(&mut client_side.sections, "warnings", &warnings);

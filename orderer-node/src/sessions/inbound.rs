@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use blockcutter::Objection;
 use bytes::Bytes;
+use channel_life::report::FrontendReport;
 use fabric_proto::ChannelId;
 use frontend_client::message::Bodies;
 use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
@@ -47,6 +48,8 @@ pub(super) struct Session {
     pub(super) fetches: Arc<Semaphore>,
     /// For requests that name a configuration which is not in force yet.
     pub(super) waiting: WaitingRoom,
+    /// Sends this node's reports to a standalone frontend, once that has shown that it reads notices.
+    pub(super) reporting: Option<AbortOnDropHandle<()>>,
 }
 
 impl Session {
@@ -88,6 +91,10 @@ impl Session {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             let ours = Notice::in_session(self.host.validator.level());
+            if self.reporting.is_none() && self.bodies != Bodies::SharedLedger {
+                let sending = send_reports(Arc::clone(&self.host), Arc::clone(&self.caller), self.answers.clone());
+                self.reporting = Some(AbortOnDropHandle::new(tokio::spawn(sending)));
+            }
             if let Some(difference) = ours.difference(&theirs) {
                 self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
             } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
@@ -212,6 +219,22 @@ async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
     }
 }
 
+/// A report may be large, so it waits while many answers do. It names only channels that the caller may read.
+async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc::Sender<Bytes>) {
+    let mut reports = host.keyring.reports().watch_for_frontends();
+    loop {
+        while answers.capacity() < ANSWERS_MAX - REPORT_WAITS_BEHIND_MAX {
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        }
+        let mut report = FrontendReport::clone(&reports.borrow_and_update());
+        report.unserved.retain(|id| host.channels.get(id).is_some_and(|channel| caller.right(&channel).is_ok()));
+        let frame = encode_frame(FrontendReport::KIND, &[&report.encode()]);
+        if answers.send(frame).await.is_err() || reports.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 async fn announce_opening(
     id: ChannelId,
     channel: Arc<JoinedChannel>,
@@ -239,3 +262,6 @@ async fn is_dropped(mut credit: watch::Receiver<u64>) {
 
 /// A notice is larger than other answers, and asked for again: it waits behind so many at most.
 const NOTICES_MAX: usize = 256;
+
+/// Bounds the reports that wait for a frontend that does not read.
+const REPORT_WAITS_BEHIND_MAX: usize = 8;

@@ -31,7 +31,7 @@ async fn a_node_that_is_ready_lists_its_parts_and_one_that_is_not_gives_the_reas
     assert_eq!((answer.status, answer.json()["status"].as_str()), (503, Some("Service Unavailable")));
     let told = &answer.json()["components"][1];
     let expected = json!({
-        "component": "group 01234567", "ready": false, "reasons": ["its disk was lost, and it waits to be readmitted"],
+        "component": "group 01234567", "ready": false, "reasons": ["it does not vote yet: it is new to the group, or has no journal of it"],
     });
     assert_eq!(*told, expected);
 }
@@ -72,13 +72,38 @@ fn a_group_that_is_idle_is_ready_and_one_that_stands_still_is_not() {
 }
 
 #[test]
-fn a_block_that_cannot_be_read_is_named_and_concerns_its_channel_only() {
-    let told = reasons(|snapshot| {
-        snapshot.node.client_side.channels[0].damage = Some("block 7 cannot be read: why".to_owned());
-    });
-    let expected = "channel mychannel: a block file is damaged, and the node has to be started again to fetch its blocks from \
-                    others: block 7 cannot be read: why";
-    assert_eq!(told, [expected]);
+fn a_damaged_block_keeps_no_client_away() {
+    let damage = Some("block 7 cannot be read: why".to_owned());
+    assert!(reasons(|snapshot| snapshot.node.client_side.channels[0].damage = damage).is_empty());
+}
+
+#[tokio::test]
+async fn a_stuck_channel_fails_the_question_of_runbooks_and_not_that_of_load_balancers() {
+    let served = serve(None, true).await;
+    let serving = json!({ "state": "serving" });
+    let following = json!({ "state": "following" });
+    let stuck = json!({ "state": "stuck", "reason": "fenced", "cause": "why", "remedy": "How" });
+    let returning =
+        json!({ "state": "waiting", "reason": "behind", "cause": "why", "remedy": "How", "is_returning": true });
+    for (first, second, expected) in [
+        (&serving, &serving, [200, 200, 200, 200]),
+        (&following, &following, [200, 200, 200, 200]),
+        (&serving, &stuck, [200, 503, 200, 503]),
+        (&serving, &returning, [503, 503, 200, 503]),
+        (&following, &stuck, [503, 503, 200, 503]),
+    ] {
+        let mut verdicts = json!([first, second]);
+        (verdicts[0]["channel"], verdicts[1]["channel"]) = (json!("mychannel"), json!("other"));
+        served.change(|snapshot| drop(snapshot.node.client_side.sections.insert("service".to_owned(), verdicts)));
+        for (query, status) in
+            ["", "?all", "?channel=mychannel", "?channel=mychannel&channel=other"].iter().zip(expected)
+        {
+            assert_eq!(get(&format!("/readyz{query}")).send(served.address).await.status, status, "{second} {query}");
+        }
+    }
+    let told = get("/readyz?channel=other&channel=misspelt").send(served.address).await.json();
+    let reasons: Vec<_> = told["components"].as_array().unwrap().iter().map(|part| &part["reasons"][0]).collect();
+    assert_eq!(reasons, [&json!(null), &json!("it is not joined here"), &json!("why. How")]);
 }
 
 /// One liar must not make the others look useless.

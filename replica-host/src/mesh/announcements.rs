@@ -36,6 +36,12 @@ pub trait Announcements: Debug + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Signals changes of [`Self::notices`] that must not wait for the next ping.
+    #[doc(hidden)]
+    fn urgent_notices(&self) -> Option<watch::Receiver<u64>> {
+        None
+    }
+
     /// Takes a notice of another member. Returns a setting that must be equal at both and is not, for the log.
     ///
     /// # Errors

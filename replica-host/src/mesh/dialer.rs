@@ -1,5 +1,6 @@
 //! The outbound link: everything that this replica sends to one peer leaves here.
 
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -109,7 +110,14 @@ async fn dial(
     let greeting = async {
         writer.write_frame(hello(shared)).await?;
         writer.flush().await?;
-        let frame = reader.read_frame().await?.ok_or(LinkEnd::Closed)?;
+        let frame = match reader.read_frame().await {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return Err(LinkEnd::Unanswered),
+            Err(FrameError::Io(error)) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => {
+                return Err(LinkEnd::Unanswered);
+            }
+            Err(error) => return Err(error.into()),
+        };
         on_answer(shared, peer, MeshFrame::decode(frame)?)
     };
     timeout(HELLO_TIME_MAX, greeting).await.map_err(|_| LinkEnd::Silent)??;
@@ -167,6 +175,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
     }
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut urgent = shared.announcements.urgent_notices();
     loop {
         let (mut frames, is_consensus) = tokio::select! {
             frame = peer.outbox.next() => match frame {
@@ -174,6 +183,9 @@ async fn write_frames<W: AsyncWrite + Unpin>(
                 None => return LinkEnd::Closed,
             },
             () = gossip.changed() => (gossip.news(), false),
+            Some(()) = async { urgent.as_mut()?.changed().await.ok() } => {
+                (notices.iter_mut().flat_map(|notices| notices.news(shared)).collect(), false)
+            }
             _ = pings.tick() => {
                 peer.meter.round_trips().on_ping(Instant::now().into_std());
                 let news = notices.iter_mut().flat_map(|notices| notices.news(shared));
@@ -259,6 +271,8 @@ enum LinkEnd {
     Binding(#[from] BindError),
     #[error("the other side closed the connection")]
     Closed,
+    #[error("the other side does not know this node: it may not have joined yet, or it expects another TLS key")]
+    Unanswered,
     #[error("no sign of life from the other side")]
     Silent,
     #[error("the other side refuses the link: {0}")]

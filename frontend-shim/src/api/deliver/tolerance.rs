@@ -42,7 +42,7 @@ impl Tolerance {
 
     /// May the reader wait here for a block that does not exist yet?
     pub(super) fn may_wait(&self, channel: &Channel) -> bool {
-        !self.is_ended_by(channel, Outage::RejectedIdentity)
+        !self.is_ended_by(channel, Outage::RejectedIdentity) && !self.is_ended_by(channel, Outage::Stalled)
     }
 
     /// A new consenter of the first release pulls the chain with strict requests, and the quorum may depend on it. So

@@ -70,8 +70,9 @@ impl Orderers {
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::One),
         };
         let stock = Some(fabric.programs.clone());
-        let prepared = Self::prepare_at(place, (crypto, None), genesis, true);
-        Self { stock, sample_file: fabric.sample_file().unwrap(), ..prepared }
+        let mut prepared = Self::prepare_at(place, (crypto, None), genesis, true);
+        (prepared.stock, prepared.sample_file) = (stock, fabric.sample_file().unwrap());
+        prepared
     }
 
     /// Starts no node. Nodes are at and behind the port that this channel names, and have the keys of the test data.

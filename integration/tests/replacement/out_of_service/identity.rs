@@ -6,9 +6,10 @@ use fabric_channel::config_tree::Group;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
+use integration::site::wait_until;
 
 use super::{UNAVAILABLE, end_of};
-use crate::admin::{delete, join};
+use crate::admin::{delete, get, join};
 use crate::channels::renewal::{YEAR, enrol};
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -98,7 +99,9 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     let named = format!("names this node as consenter 4 at {}, but with another TLS server key", orderers.address(4));
     orderers.wait_for_reason(4, &named).await;
     orderers.assert_sends_away(4, "out of service").await;
-    orderers.wait_until_ready(5).await;
+    wait_until("node 5 is ready", async || Ok(get(orderers.operations(5), "/readyz").await.status == 200))
+        .await
+        .unwrap();
     assert_eq!(orderers.answer(5).await, (Status::BadRequest, "channel does not exist".to_owned()));
 
     // On type BFT the signing key makes the consenter, and the TLS keys its links.

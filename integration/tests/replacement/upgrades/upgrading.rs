@@ -28,7 +28,7 @@ pub async fn follow(orderers: &mut Orderers, procedure: &str, id: u16) -> String
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["systemctl", "stop", "orderer"] => orderers.stop(id, Signal::SIGTERM).await,
             ["systemctl", "start", "orderer"] => start(orderers, id).await,
-            ["curl", "--fail", .., "$operations/readyz"] => orderers.wait_until_ready(id).await,
+            ["curl", "--fail", .., "\"$operations/readyz?all\""] => orderers.wait_until_ready(id).await,
             _ => {
                 let line = places.iter().fold(line.to_owned(), |line, (there, here)| line.replace(there, here));
                 assert!(!line.contains(" /"), "this would leave the node's folder: {line}");

@@ -11,6 +11,7 @@ use block_store::fetch::{Ask, LINKS_MAX, Told};
 use block_store::ledger::{Ledger, Missing, Tip};
 use fabric_proto::ChannelId;
 use frontend_client::misbehaviour::Misbehaviour;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Shared;
@@ -38,6 +39,8 @@ pub(super) struct ChannelCatchUp {
     source: usize,
     /// The connection to that source, if one is open.
     reading: Option<Reading>,
+    /// Held while a source is asked, so that channels whose blocks nobody has keep no other one waiting.
+    place: Option<OwnedSemaphorePermit>,
     /// When a source last delivered something that was missing.
     progress: Instant,
     /// The sources that have failed since then.
@@ -75,6 +78,7 @@ impl ChannelCatchUp {
             usual_block_bytes: FIRST_BLOCK_BYTES,
             source: 0,
             reading: None,
+            place: None,
             progress: Instant::now(),
             failed: BTreeSet::new(),
             is_lacked: false,
@@ -92,8 +96,6 @@ impl ChannelCatchUp {
 
     /// Fetches until nothing is missing; the tip may move up meanwhile.
     pub(super) async fn fetch_all(&mut self) -> Result<(), Fault> {
-        let shared = Arc::clone(&self.shared);
-        let Ok(_place) = shared.places.acquire().await else { return Ok(()) };
         let (ledger, mut heights) = (Arc::clone(&self.ledger), self.ledger.watch());
         loop {
             let first = ledger.first();
@@ -288,8 +290,12 @@ impl ChannelCatchUp {
                     self.hang_up();
                     self.source = best;
                 }
+                if self.place.is_none() {
+                    self.place = Arc::clone(&self.shared.places).acquire_owned().await.ok();
+                }
                 return;
             }
+            self.place = None;
             if now - self.progress > STUCK_LOG_INTERVAL {
                 self.progress = now;
                 let height = self.ledger.height();

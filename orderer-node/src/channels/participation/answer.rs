@@ -33,6 +33,9 @@ struct ShownChannel {
     consensus_relation: ConsensusRelation,
     status: ChannelStatus,
     height: u64,
+    /// Why it is not active, and what to do. Fabric has no such field, and its programs ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -48,8 +51,8 @@ pub(super) fn list(ids: &[fabric_proto::ChannelId]) -> Response {
 }
 
 /// 200 with one channel.
-pub(super) fn channel(info: &ChannelInfo) -> Response {
-    uncached(json(StatusCode::OK, &shown(info)))
+pub(super) fn channel(info: &ChannelInfo, reason: Option<String>) -> Response {
+    uncached(json(StatusCode::OK, &ShownChannel { reason, ..shown(info) }))
 }
 
 /// 201 with one channel, and where to find it.
@@ -93,6 +96,7 @@ fn shown(info: &ChannelInfo) -> ShownChannel {
         consensus_relation: info.relation,
         status: info.status,
         height: info.height,
+        reason: None,
     }
 }
 

@@ -49,13 +49,13 @@ impl ConsensusRelation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChannelStatus {
-    /// It orders or follows, and has all blocks up to the one it joined with.
+    /// It serves or follows the channel, or waits for the other consenters of a new one.
     Active,
-    /// It is fetching the blocks up to the one it joined with.
+    /// It waits for blocks or for other nodes.
     Onboarding,
     /// It stores no blocks of the channel.
     Inactive,
-    /// The last operation on the channel failed.
+    /// It is stuck until somebody acts.
     Failed,
 }
 

@@ -17,7 +17,7 @@ use fabric_proto::common::{Block, Envelope};
 use fabric_proto::{ChannelId, ChannelIdError};
 use prost::Message as _;
 
-use super::channel_info::BlockChoiceError;
+use super::channel_info::{BlockChoiceError, ChannelStatus};
 use super::{
     BlockChoice, FetchError, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError, UpdateError, answer,
     audit, form, update_envelope,
@@ -98,7 +98,8 @@ async fn on_channel(
         return api.remove(id).await;
     }
     match api.registrar.info(&id) {
-        Some(info) => answer::channel(&info),
+        Some(info) if info.status == ChannelStatus::Active => answer::channel(&info, None),
+        Some(info) => answer::channel(&info, api.registrar.failure(&id)),
         None => answer::refusal(StatusCode::NOT_FOUND, &FetchError::NotFound.to_string()),
     }
 }

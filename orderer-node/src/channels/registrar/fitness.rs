@@ -6,26 +6,24 @@ mod seat;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use fabric_channel::ChannelConfig;
+use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::Outage;
 use frontend_shim::identity::signing::SigningIdentity;
-use mod_smart::GroupId;
 
 use self::identity::{Duty, rejection};
-pub(super) use self::seat::Seat;
-use self::seat::TlsKeys;
+pub(super) use self::seat::{Seat, TlsKeys};
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Following, Inner};
 use crate::execution::joined::JoinedChannel;
 
 /// What is wrong with this node on one channel.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+struct Findings {
     /// Why it cannot do its work. These make it unready.
-    pub(super) failures: Vec<String>,
+    failures: Vec<String>,
     /// What its operator should correct, although it does its work.
-    pub(super) warnings: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl Findings {
@@ -47,40 +45,47 @@ impl Inner {
         }
     }
 
-    /// May read files.
-    pub(super) fn findings(&self, id: &ChannelId) -> Findings {
+    /// What its operator should correct, although this node does its work for the channel. May read files.
+    pub(super) fn warnings(&self, id: &ChannelId) -> Vec<String> {
         let entries = self.entries();
         match entries.get(id) {
-            Some(Entry::Failed { why, .. }) => Findings { failures: vec![why.clone()], warnings: Vec::new() },
-            Some(Entry::Consenter { group, channel, .. }) => {
-                let (group, channel) = (*group, Arc::clone(channel));
+            Some(Entry::Consenter { channel, .. }) => {
+                let channel = Arc::clone(channel);
                 drop(entries);
-                self.consenter_findings(group, &channel)
+                self.consenter_warnings(&channel)
             }
             Some(Entry::Follower { following, .. }) => {
                 let following = following.clone();
                 drop(entries);
-                self.follower_findings(&following)
+                self.follower_findings(&following).warnings
             }
-            Some(Entry::Changing { .. } | Entry::Removing) | None => Findings::default(),
+            _ => Vec::new(),
         }
     }
 
-    fn consenter_findings(&self, group: GroupId, channel: &JoinedChannel) -> Findings {
-        let (config, mut findings) = (channel.newest_config(), Findings::default());
-        if let Some(rejection) = rejection(&self.keys.identity, &config, Duty::Order) {
-            findings.add(rejection.spoils_blocks, rejection);
-        }
-        if channel.served.has_outage(Outage::NoQuorum) {
-            findings.add(true, "no quorum of its consenters answers, so clients are sent to other orderers");
-        }
-        // Links outlast a change of keys, and any channel of the group may name the new ones.
-        if let Some(hosted) = self.hosting.find(group).filter(|hosted| !hosted.has_quorum())
-            && let Some(us) = config.consenters().get(hosted.me.index()).filter(|_| channel.moved.borrow().is_none())
-        {
-            findings.failures.extend(self.tls_keys().mismatch(us));
-        }
-        findings
+    fn consenter_warnings(&self, channel: &JoinedChannel) -> Vec<String> {
+        let config = channel.newest_config();
+        let rejection = rejection(&self.keys.identity, &config, Duty::Order).filter(|it| !it.spoils_blocks);
+        rejection.iter().map(ToString::to_string).collect()
+    }
+
+    /// Why the block signatures of this node do not count, where that has been found.
+    pub(super) fn identity_fault(&self, config: &ChannelConfig) -> String {
+        let rejection = rejection(&self.keys.identity, config, Duty::Order);
+        rejection
+            .map_or_else(|| "the channel does not accept the identity of this node".to_owned(), |it| it.to_string())
+    }
+
+    /// Why the others refuse the links of this node, if it is for its TLS keys.
+    pub(super) fn link_fault(&self, us: &Consenter) -> Option<String> {
+        self.tls_keys.mismatch(us)
+    }
+
+    /// What is wrong with the identity or keys of a follower, if that spoils its work.
+    pub(super) fn follower_fault(&self, following: &Following) -> Option<String> {
+        let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed) || following.seat.load().is_some();
+        let failures = is_suspect.then(|| self.follower_findings(following).failures)?;
+        (!failures.is_empty()).then(|| failures.join("; "))
     }
 
     /// A follower's identity is a failure only if the orderers have refused it since the join. A node that was removed
@@ -107,12 +112,6 @@ impl Inner {
 
     fn is_member(&self, config: &ChannelConfig) -> bool {
         group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
-    }
-
-    fn tls_keys(&self) -> TlsKeys {
-        let listener = self.tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
-        let cluster = self.keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
-        TlsKeys::new(self.hosting.client_identity().clone(), cluster.or(listener))
     }
 }
 
@@ -148,7 +147,7 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
         if let Some(rejection) = rejection(&inner.keys.identity, &config, Duty::Follow).filter(|it| !it.is_stranger()) {
             tracing::warn!(channel = %config.channel_id(), "{rejection}");
         }
-        let keys = inner.tls_keys();
+        let keys = inner.tls_keys.clone();
         drop(inner);
         let looking = async {
             following.seat.store(None);

@@ -13,8 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use block_store::ledger::{Ledger, LedgerError};
+use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
+use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -22,7 +24,7 @@ use super::former_groups::FormerGroups;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::sources::{OpenError, Puller, Source};
 use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
-use crate::client::{ClientError, Seek};
+use crate::client::{ClientError, Content, Position, Seek};
 
 /// One channel that is followed.
 #[derive(Debug)]
@@ -49,12 +51,43 @@ pub(super) struct Progress {
     pub(super) is_forbidden: AtomicBool,
     /// Has every source been asked for the next block in vain, and one has answered NOT_FOUND?
     pub(super) is_starved: AtomicBool,
+    /// Has this node given up the channel's group in a recovery?
+    pub(super) is_fenced: bool,
+    sources: watch::Sender<Sources>,
 }
 
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
         let config = watch::Sender::new(Arc::new(join.config.clone()));
-        Self { config, is_forbidden: AtomicBool::new(false), is_starved: AtomicBool::new(false) }
+        let (is_forbidden, is_starved) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self { config, is_forbidden, is_starved, is_fenced: false, sources: watch::Sender::default() }
+    }
+
+    /// The same for a node that has given up the channel's group, or has not.
+    pub(super) fn fenced(self, is_fenced: bool) -> Self {
+        Self { is_fenced, ..self }
+    }
+
+    /// How far the channel was when this node began to follow it.
+    pub(super) fn sources(&self) -> Sources {
+        if self.is_forbidden.load(Ordering::Relaxed) { Sources::Refuse } else { *self.sources.borrow() }
+    }
+
+    /// Asks the channel's orderers for their newest block, until one answers.
+    pub(super) async fn ask_how_far(&self, puller: &Puller) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let config = Arc::clone(&self.config.borrow());
+            let answers = join_all(puller.sources(&config).iter().map(newest_of)).await;
+            let faults = group_of(&config).map_or(0, |group| group.view().f());
+            let sources = Sources::of(answers.into_iter().flatten().collect(), faults);
+            self.sources.send_replace(sources);
+            if sources != Sources::Silent {
+                return;
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
     }
 
     fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
@@ -266,6 +299,12 @@ impl Follower {
     }
 }
 
+async fn newest_of(source: &Source) -> Option<u64> {
+    let seek = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
+    let asking = async { source.open(seek, NEWEST_WAIT_MAX).await.ok()?.next().await.ok()??.header };
+    timeout(NEWEST_WAIT_MAX, asking).await.ok()?.map(|header| header.number)
+}
+
 /// A late start may have replaced the chain that the block was verified against. If a source invented that chain, the
 /// ledger refuses the block, and is none the worse for it.
 async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
@@ -283,6 +322,9 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
 const QUIET_MAX: Duration = Duration::from_secs(15);
+
+/// A source that works answers sooner.
+const NEWEST_WAIT_MAX: Duration = Duration::from_secs(3);
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);

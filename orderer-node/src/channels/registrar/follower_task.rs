@@ -33,8 +33,10 @@ impl Inner {
             height = following.ledger.height(), "following the channel");
         let (inner, join) = (Arc::downgrade(self), follower.join.clone());
         let watching = tokio::spawn(fitness::watch_follower(inner.clone(), following.clone()));
+        let (progress, puller) = (Arc::clone(&follower.progress), self.puller.clone());
+        let asking = tokio::spawn(async move { progress.ask_how_far(&puller).await });
         let task = tokio::spawn(follow_to_the_end(inner, join, follower));
-        let tasks = [task, watching].map(AbortOnDropHandle::new);
+        let tasks = [task, watching, asking].map(AbortOnDropHandle::new);
         self.entries().insert(id, Entry::Follower { following, _tasks: tasks });
     }
 

@@ -227,11 +227,6 @@ impl Hosting {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
 
-    /// What this node shows when it connects to others.
-    pub(super) const fn client_identity(&self) -> &TlsIdentity {
-        &self.setup.mesh_identity
-    }
-
     /// What is dialled for an address of a channel's configuration.
     pub(super) fn dialled(&self, address: String) -> String {
         self.setup.addresses.get(&address).cloned().unwrap_or(address)

@@ -17,7 +17,8 @@ use sha2::{Digest as _, Sha256};
 /// files.
 pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
     let Tip { number, .. } = span.founded_at;
-    if span.moves > 0 && ledger.height() > number + 1 {
+    // A group that has forgotten these blocks would order others in their place.
+    if ledger.height() > number + 1 {
         return Ok(None);
     }
     if span.moves > 0 {

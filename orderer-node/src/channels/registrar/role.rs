@@ -23,7 +23,7 @@ impl Inner {
                 ),
             }
         }
-        let mut former = Vec::new();
+        let (mut former, mut is_fenced) = (Vec::new(), false);
         // While its last block lacks a certificate, the previous group still has work to do, and a follower pulls that
         // block again.
         let next = if self.hosting.collects() { ledger.certified_height() } else { ledger.height() };
@@ -40,7 +40,8 @@ impl Inner {
             // A group that the channel has left is the one that was founded here, whatever the file says now.
             let is_left = !is_newest || left.is_closed(&ledger, &founded, false)?;
             let group = if is_left { founded } else { span.group(self.hosting.settings())? };
-            if self.is_fenced(&group) {
+            is_fenced = self.is_fenced(&group);
+            if is_fenced {
                 tracing::warn!(channel = %id, group = %group.id(), height = ledger.height(),
                     "this node has given up the channel's group in a recovery: it follows the channel until it has the recovery block");
             } else if left.is_closed(&ledger, &group, !is_newest)? {
@@ -63,7 +64,8 @@ impl Inner {
         } else {
             self.former_groups(id, &ledger, &[])?
         };
-        let (keys, puller, progress) = (self.keys.clone(), self.puller.clone(), Arc::new(Progress::new(&join)));
+        let (keys, puller) = (self.keys.clone(), self.puller.clone());
+        let progress = Arc::new(Progress::new(&join).fenced(is_fenced));
         Ok(Prepared::Follower(Box::new(Follower { join, ledger, next, left, keys, puller, progress, attempt }), former))
     }
 }

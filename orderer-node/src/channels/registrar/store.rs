@@ -156,6 +156,11 @@ impl JoinStore {
         self.0.sync_names()
     }
 
+    /// Is there a join block of the channel, readable or not? A channel whose takeover has failed has none.
+    pub(super) fn has(&self, channel: &ChannelId) -> Result<bool, DiskError> {
+        Ok(self.0.list()?.contains(&file_name(channel, State::Joined)))
+    }
+
     /// Forgets that a channel was joined, and nothing else.
     pub(super) fn forget(&self, channel: &ChannelId) -> Result<(), DiskError> {
         self.0.remove(&file_name(channel, State::Joined))?;

@@ -15,8 +15,9 @@ use arc_swap::ArcSwapOption;
 use block_store::consenter_history::{ConsenterSpan, settings_named_in};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
+use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::{Channel, ChannelState};
+use frontend_shim::channels::Channel;
 use frontend_shim::identity::token::TokenError;
 use mod_smart::GroupId;
 use tokio::sync::watch;
@@ -49,7 +50,11 @@ impl Inner {
                 served.install_config(Arc::new(config.clone()));
                 served
             }
-            None => self.channels.add(config.clone(), Arc::clone(&ledger))?,
+            None => {
+                let served = self.channels.add(config.clone(), Arc::clone(&ledger))?;
+                served.set_verdict(&Verdict::starting());
+                served
+            }
         };
         served.note_settings(&group, settings_named_in(former.iter().chain([&span])), self.hosting.file_settings());
         if let Some(us) = group.consenter(membership.me) {
@@ -72,10 +77,8 @@ impl Inner {
         let watching = fitness::watch_consenter(Arc::clone(&self.keys.identity), Arc::clone(&channel));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
         tasks.push(AbortOnDropHandle::new(tokio::spawn(guarding)));
-        if !self.hosting.collects() {
-            tasks.push(AbortOnDropHandle::new(tokio::spawn(open_without_clients(Arc::clone(&channel)))));
-        }
-        if is_taken_over && is_asking(mark) {
+        let awaits_takeover = is_taken_over && is_asking(mark);
+        if awaits_takeover {
             let asking = ask_to_go_on(inner, id.clone(), group_id, Arc::clone(&channel));
             tasks.push(AbortOnDropHandle::new(tokio::spawn(asking)));
         }
@@ -83,7 +86,7 @@ impl Inner {
             let watching = remark_on_policy(group.clone(), Arc::clone(&channel.served));
             tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
         }
-        let entry = Entry::Consenter { group: group_id, channel: Arc::clone(&channel), _tasks: tasks };
+        let entry = Entry::Consenter { group: group_id, channel: Arc::clone(&channel), awaits_takeover, _tasks: tasks };
         self.entries().insert(id.clone(), entry);
         let channels = vec![(id, Arc::clone(&channel))];
         Ok((Joining { config, group, membership, channels, former: Vec::new(), arrival }, channel))
@@ -249,14 +252,6 @@ async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
     }
 }
 
-/// Frontends normally find out whether a channel takes envelopes. Without one, the group's state decides.
-async fn open_without_clients(channel: Arc<JoinedChannel>) {
-    let mut open = channel.open.subscribe();
-    if open.wait_for(|is_open| *is_open).await.is_ok() {
-        channel.served.enter_state(ChannelState::Open);
-    }
-}
-
 /// Marks a channel as failed if its group has another chain. An administrator must remove it and join the right one.
 async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<JoinedChannel>) {
     channel.refused().await;
@@ -267,7 +262,8 @@ async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<Joined
         let is_same = matches!(inner.entries().get(&id),
             Some(Entry::Consenter { channel: now, .. }) if Arc::ptr_eq(now, &channel));
         if is_same {
-            let why = "its ordering group has another chain of this name: remove it here and join it again";
+            let why = "its ordering group has another chain of this name. If other nodes serve the channel, remove it \
+                       here and join it again. If none does, keep it: this ledger may be needed for a recovery";
             inner.fail(&id, ConsensusRelation::Consenter, channel.ledger.shortfall().unwrap_or_else(|| why.to_owned()));
             inner.hosting.detach(&id).await;
         }

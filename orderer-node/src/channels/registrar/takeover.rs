@@ -17,6 +17,7 @@ use anyhow::Context as _;
 use block_store::fabric_ledger::{FabricBlocks, chains};
 use block_store::ledger::{Ledger, Tip};
 use bytes::Bytes;
+use fabric_channel::join_block::JoinBlockError;
 use fabric_channel::{consenter_set, join_block};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -29,12 +30,13 @@ use super::hosting::HostedGroup;
 use super::opening::take_up_at;
 use super::store::{Mark, StoredJoins};
 use crate::channels::catch_up::TipAnswers;
+use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
 
 impl Inner {
-    /// Joins the channels whose chains a Fabric orderer left here. One that fails is logged and does not stop the
-    /// others. Blocks the thread.
+    /// Joins the channels whose chains a Fabric orderer left here. One that fails is entered as failed, and does not
+    /// stop the others. Blocks the thread.
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<()> {
         let began = Instant::now();
         for (id, dir) in chains(&self.data_dir)? {
@@ -51,8 +53,15 @@ impl Inner {
             match self.import(&id, &dir) {
                 Ok(_) if is_joined => {}
                 Ok(genesis) => joins.joined.push((id, genesis)),
-                Err(error) => tracing::error!(channel = %id, from = %dir.display(), error = format!("{error:#}"),
-                    "the channel of the orderer that was here before cannot be taken over"),
+                Err(error) => {
+                    tracing::error!(channel = %id, from = %dir.display(), error = format!("{error:#}"),
+                        "the channel of the orderer that was here before cannot be taken over");
+                    // A system channel has no clients.
+                    if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
+                        let why = format!("it cannot be taken over from the orderer that was here before: {error:#}");
+                        self.fail(&id, ConsensusRelation::Other, why);
+                    }
+                }
             }
         }
         // Set once: a node starts once.
@@ -107,7 +116,7 @@ impl Inner {
 
     /// Notes that the Fabric orderer's files of this channel must not be used again.
     pub(super) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
-        if self.store.marked(id)?.is_some() {
+        if self.store.marked(id)?.is_some() || chains(&self.data_dir)?.iter().any(|(left, _)| left == id) {
             self.store.mark(id, Mark::Spent)?;
         }
         Ok(())

@@ -1,7 +1,9 @@
 //! Metrics of this node's channels.
 
+use std::collections::BTreeSet;
+
 use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
-use crate::operations::status::OrderingReport;
+use crate::operations::status::{OrderingReport, ServiceReport};
 use crate::operations::{ChannelMeasurements, Snapshot};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
@@ -32,10 +34,22 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Sequence of the configuration in force.",
         served().map(|channel| Sample::new(channel.config_sequence).label("channel", &channel.id)),
     );
+    let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
+    families.gauge(
+        "ordering_channel_serving",
+        "1 if this node serves the channel. The labels tell its state, and the reason if it does not.",
+        services.iter().map(|service| {
+            let sample = Sample::holds(service.is_serving()).label("channel", &service.channel);
+            sample.label("state", &service.state).label("reason", service.reason.as_deref().unwrap_or("none"))
+        }),
+    );
+    let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
     families.gauge(
         "ordering_channel_open",
         "1 if the channel takes envelopes.",
-        served().map(|channel| Sample::holds(channel.state == "open").label("channel", &channel.id)),
+        served().map(|channel| {
+            Sample::holds(channel.state == "open" && !refusing.contains(&channel.id)).label("channel", &channel.id)
+        }),
     );
     consensus(families, snapshot);
     blocks(families, &snapshot.measurements.channels);

@@ -52,7 +52,7 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
     );
     families.gauge(
         "ordering_silent",
-        "1 while this node lost its disk and has not been readmitted.",
+        "1 while this node does not vote: it is new to the group, or has no journal of it.",
         each(&|it| Sample::holds(it.is_silent)),
     );
     families.gauge(

@@ -9,7 +9,7 @@ use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{DiskDamage, LeftOverReport, LevelReport, OrderingReport, PrunedReport};
+use super::{DiskDamage, LeftOverReport, LevelReport, OrderingReport, PrunedReport, ServiceReport};
 use crate::operations::{CertificateEnd, Component, DiskSpace};
 
 /// What of the section `block_catch_up` is shown.
@@ -120,8 +120,16 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
 }
 
 fn show_channels(out: &mut String, report: &StatusReport) {
-    if report.channels.is_empty() {
+    let services = ServiceReport::all_in(report).unwrap_or_default();
+    if report.channels.is_empty() && services.is_empty() {
         line(out, format_args!("no channels"));
+    }
+    let verdict = |service: &ServiceReport| match &service.reason {
+        Some(reason) if *reason != service.state => format!("{} ({reason})", service.state.to_uppercase()),
+        _ => service.state.clone(),
+    };
+    for service in services.iter().filter(|it| !report.channels.iter().any(|channel| channel.id == it.channel)) {
+        line(out, format_args!("channel {}: {}", service.channel, verdict(service)));
     }
     for channel in &report.channels {
         let waiting = channel.height.saturating_sub(channel.certified_height);
@@ -133,6 +141,9 @@ fn show_channels(out: &mut String, report: &StatusReport) {
                 channel.id, channel.state, channel.certified_height, channel.config_sequence
             ),
         );
+        if let Some(service) = services.iter().find(|service| service.channel == channel.id) {
+            line(out, format_args!("  {}", verdict(service)));
+        }
     }
 }
 
@@ -154,7 +165,10 @@ fn show_group(out: &mut String, group: &OrderingReport) {
         line(out, format_args!("  NO QUORUM: too few of the others are linked"));
     }
     if group.is_silent {
-        line(out, format_args!("  SILENT: the disk was lost, and the others have not readmitted this replica yet"));
+        line(
+            out,
+            format_args!("  SILENT: this replica does not vote yet: it is new to the group, or has no journal of it"),
+        );
     }
     if group.is_transferring {
         line(out, format_args!("  taking over the state of the others"));

@@ -18,8 +18,8 @@ use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
 pub(in crate::channels::registrar) struct Seat(Consenter);
 
 /// What this node shows to other nodes.
-#[derive(Debug)]
-pub(super) struct TlsKeys {
+#[derive(Clone, Debug)]
+pub(in crate::channels::registrar) struct TlsKeys {
     client: TlsIdentity,
     client_key: Option<Spki>,
     server_key: Option<Spki>,
@@ -33,7 +33,7 @@ impl Seat {
 }
 
 impl TlsKeys {
-    pub(super) fn new(client: TlsIdentity, server_key: Option<Bytes>) -> Self {
+    pub(in crate::channels::registrar) fn new(client: TlsIdentity, server_key: Option<Bytes>) -> Self {
         Self { client_key: client.spki().ok(), client, server_key: server_key.map(Spki::from_der) }
     }
 

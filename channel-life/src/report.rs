@@ -1,0 +1,157 @@
+//! What a node tells the other members, and its frontends, about the work that it can do.
+//!
+//! Both reports are notices (docs/versions.md#links): earlier releases ignore them, and bytes behind the known fields
+//! are ignored here. Nothing proves them, so they decide only what a node says about itself, and never a vote.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{InstanceId, ReplicaId, View};
+
+/// From a member of a group to the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberReport {
+    /// Does its replica vote?
+    pub votes: bool,
+    /// The last instance that its replica has delivered.
+    pub delivered: InstanceId,
+    /// The serialized identity by which it signs blocks; empty if it does not say.
+    pub signer: Bytes,
+    /// The channels whose next block it would sign.
+    pub channels: BTreeSet<ChannelId>,
+}
+
+/// From a node to a frontend in another process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FrontendReport {
+    /// The serialized identity by which it signs blocks; empty if it does not say.
+    pub signer: Bytes,
+    /// The open channels that it does not serve.
+    pub unserved: BTreeSet<ChannelId>,
+}
+
+impl MemberReport {
+    /// The kind of its frame.
+    pub const KIND: u8 = 130;
+
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.bool(self.votes);
+        writer.u64(self.delivered.0);
+        write(&mut writer, &self.signer, &self.channels);
+        writer.finish()
+    }
+
+    /// Reads such a payload, and keeps nothing of its memory.
+    ///
+    /// # Errors
+    /// The known fields are malformed.
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
+        let (signer, channels) = read(&mut reader)?;
+        Ok(Self { votes, delivered, signer, channels })
+    }
+}
+
+impl FrontendReport {
+    /// The kind of its frame.
+    pub const KIND: u8 = 131;
+
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        write(&mut writer, &self.signer, &self.unserved);
+        writer.finish()
+    }
+
+    /// Reads such a payload, and keeps nothing of its memory.
+    ///
+    /// # Errors
+    /// The known fields are malformed.
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        read(&mut Reader::new(payload)).map(|(signer, unserved)| Self { signer, unserved })
+    }
+}
+
+/// Should a frontend refuse the envelopes of a channel, by the reports of the nodes that it has a session with? It does
+/// if one of them does not serve the channel, and the others are too few to be believed.
+pub fn is_unserved<'a>(
+    view: &View,
+    reports: impl Iterator<Item = (ReplicaId, &'a FrontendReport)>,
+    channel: &ChannelId,
+) -> bool {
+    let (refusing, serving): (Vec<_>, Vec<_>) = reports.partition(|(_, report)| report.unserved.contains(channel));
+    !refusing.is_empty() && !view.is_believable(serving.into_iter().map(|(replica, _)| replica).collect())
+}
+
+/// Leaves out what exceeds a bound, because a malformed notice would close the link.
+fn write(writer: &mut Writer, signer: &[u8], channels: &BTreeSet<ChannelId>) {
+    writer.bytes(if signer.len() > SIGNER_BYTES_MAX { &[] } else { signer });
+    writer.count(channels.len().min(CHANNELS_MAX));
+    channels.iter().take(CHANNELS_MAX).for_each(|channel| writer.bytes(channel.as_str().as_bytes()));
+}
+
+/// A name that is none of a channel here is left out: a later release may allow more.
+fn read(reader: &mut Reader) -> Result<(Bytes, BTreeSet<ChannelId>), CodecError> {
+    let signer = reader.bytes()?;
+    if signer.len() > SIGNER_BYTES_MAX {
+        return Err(CodecError::Count(signer.len() as u64));
+    }
+    let names = reader.list(CHANNELS_MAX, 4, Reader::bytes)?;
+    let channels = names.iter().filter_map(|name| ChannelId::new(str::from_utf8(name).ok()?).ok());
+    Ok((Bytes::copy_from_slice(&signer), channels.collect()))
+}
+
+const SIGNER_BYTES_MAX: usize = 64 << 10;
+
+/// More than a process serves.
+const CHANNELS_MAX: usize = 4096;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn names(count: usize) -> BTreeSet<ChannelId> {
+        (0..count).map(|number| ChannelId::new(&format!("c{number}")).unwrap()).collect()
+    }
+
+    #[test]
+    fn the_bytes_of_a_report_stay_and_later_fields_are_ignored() {
+        let report = MemberReport {
+            votes: true,
+            delivered: InstanceId(7),
+            signer: Bytes::from_static(b"me"),
+            channels: names(1),
+        };
+        let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01\0\0\0\x02c0";
+        assert_eq!(report.encode(), bytes[..]);
+        assert_eq!(MemberReport::decode([bytes, &b"more"[..]].concat().into()), Ok(report));
+        assert!((0..bytes.len()).all(|length| MemberReport::decode(Bytes::from_static(&bytes[..length])).is_err()));
+    }
+
+    #[test]
+    fn a_frontend_refuses_only_if_no_correct_node_serves() {
+        let view = View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
+        let (yes, no) = (FrontendReport::default(), FrontendReport { unserved: names(1), ..Default::default() });
+        let refuses = |reports: &[&FrontendReport]| {
+            is_unserved(&view, view.replicas().zip(reports.iter().copied()), &ChannelId::new("c0").unwrap())
+        };
+        assert!(!refuses(&[&no, &yes, &yes]), "one liar stops nothing");
+        assert!(refuses(&[&no, &no, &no, &yes]), "one liar keeps nothing in service");
+        assert!(refuses(&[&no, &no]) && !refuses(&[]));
+    }
+
+    #[test]
+    fn a_report_beyond_the_bounds_is_shortened_and_can_be_read() {
+        let report = FrontendReport { signer: vec![1; SIGNER_BYTES_MAX + 1].into(), unserved: names(CHANNELS_MAX + 1) };
+        let read = FrontendReport::decode(report.encode()).unwrap();
+        assert_eq!((read.signer.len(), read.unserved.len()), (0, CHANNELS_MAX));
+    }
+}

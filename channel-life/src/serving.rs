@@ -1,0 +1,195 @@
+//! Decides whether a node serves a channel (docs/monitoring.md#serving).
+//!
+//! A node serves a channel when all of this is shown:
+//!
+//! 1. It votes in the channel's present group, and has caught up with it.
+//! 2. The linked members that vote are a quorum, and those that sign the channel's blocks can certify one.
+//! 3. Nothing is overdue.
+//!
+//! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working channel
+//! out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends that.
+//!
+//! Every signal that a node gives about a channel is a view of the [`Verdict`]. No vote depends on it.
+
+mod consenter;
+mod evidence;
+mod lag;
+mod reason;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::time::Duration;
+
+use mod_smart::GroupId;
+
+use self::consenter::Progress;
+pub use self::evidence::{Consenter, Evidence, Follower, Group, Heights, Member, Presence, Role, Sources};
+pub use self::reason::Reason;
+pub use self::verdict::{Obstacle, Verdict};
+
+/// How long anything may take before it is overdue. Several changes of leader fit into it. With the time between two
+/// judgements it stays below the 15 s that the manual promises.
+pub const OVERDUE: Duration = Duration::from_secs(14);
+
+/// An obstacle that lasts no longer is one of the steps of an opening.
+const BRIEF: Duration = Duration::from_millis(500);
+
+/// Judges one channel at one node, again and again, from its join to its removal.
+#[derive(Debug)]
+pub struct Judge {
+    /// Has the node had the channel since its start, and done no work for it yet?
+    is_returning: bool,
+    progress: Option<Progress>,
+    group: Option<GroupId>,
+    /// When the move began that clients are waiting for.
+    moving_since: Option<Duration>,
+    height: u64,
+    advanced_at: Duration,
+    /// When the verdict got its reason.
+    reason_since: Duration,
+    /// Since when no envelope of any kind is taken.
+    unserved_since: Option<Duration>,
+    verdict: Verdict,
+}
+
+impl Judge {
+    /// For a channel that is joined now.
+    #[must_use]
+    pub fn joined(now: Duration) -> Self {
+        Self {
+            is_returning: false,
+            progress: None,
+            group: None,
+            moving_since: None,
+            height: 0,
+            advanced_at: now,
+            reason_since: now,
+            unserved_since: Some(now),
+            verdict: Verdict::starting(),
+        }
+    }
+
+    /// For a channel that the node finds on its disk at its start.
+    #[must_use]
+    pub fn resumed(now: Duration) -> Self {
+        Self { is_returning: true, ..Self::joined(now) }
+    }
+
+    /// The last verdict.
+    #[must_use]
+    pub const fn verdict(&self) -> &Verdict {
+        &self.verdict
+    }
+
+    /// The verdict at `now`, by any steady clock. What is overdue shows only if this is called several times a second.
+    pub fn judge(&mut self, now: Duration, evidence: &Evidence<'_>) -> &Verdict {
+        if std::mem::replace(&mut self.height, evidence.height) != evidence.height {
+            self.advanced_at = now;
+        }
+        self.note_move(now, &evidence.role);
+        let obstacle = self.obstacle(now, &evidence.role);
+        if obstacle.as_ref().map(|obstacle| obstacle.reason) != self.verdict.reason() {
+            self.reason_since = now;
+        }
+        let is_moving = self.moving_since.is_some_and(|since| now.saturating_sub(since) <= OVERDUE);
+        self.verdict = match obstacle {
+            None if matches!(evidence.role, Role::Follower(_)) => Verdict::Following,
+            None => Verdict::Serving,
+            Some(obstacle) if self.is_stuck(now, obstacle.reason) => Verdict::Stuck(obstacle),
+            Some(_) if is_moving => Verdict::Moving,
+            Some(obstacle) => Verdict::Waiting(obstacle),
+        };
+        if self.verdict != Verdict::Moving {
+            self.moving_since = None;
+        }
+        self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
+        self.is_returning &= !self.verdict.is_well();
+        &self.verdict
+    }
+
+    /// Is the node still on its way back into the channel after its start? Operators who restart one node after another
+    /// wait for that. A channel that does not advance is not waited for, so it keeps no other one from its clients.
+    #[must_use]
+    pub fn is_returning(&self, now: Duration) -> bool {
+        let Verdict::Waiting(Obstacle { reason, .. }) = &self.verdict else { return false };
+        let ends_by_itself = matches!(reason, Reason::NotVoting | Reason::Behind | Reason::Fetching);
+        let advances = *reason != Reason::NoSource && now.saturating_sub(self.advanced_at) <= OVERDUE;
+        self.is_returning && (ends_by_itself || advances)
+    }
+
+    /// For how long readers have waited here for blocks that another orderer may have. A lost quorum is left out: for
+    /// that, the frontend follows Fabric's own rule.
+    #[must_use]
+    pub fn keeps_readers_waiting_for(&self, now: Duration) -> Option<Duration> {
+        let since = self.unserved_since.filter(|_| self.verdict.reason() != Some(Reason::NoQuorum))?;
+        Some(now.saturating_sub(since))
+    }
+
+    /// Are standalone frontends told that the node does not serve the channel? They hear of the end of an obstacle a
+    /// little late, so one that may be about to end is kept from them. They learn of an opening in another way.
+    #[must_use]
+    pub fn warns_frontends(&self, now: Duration) -> bool {
+        let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF;
+        self.unserved_since.is_some() && is_lasting && self.verdict.reason() != Some(Reason::NotOpen)
+    }
+
+    fn note_move(&mut self, now: Duration, role: &Role<'_>) {
+        let (has_left, has_arrived) = match role {
+            Role::Consenter(consenter) => {
+                let has_arrived = self.group.replace(consenter.group_id) != Some(consenter.group_id);
+                (consenter.has_moved, has_arrived)
+            }
+            Role::Changing => (true, false),
+            Role::Follower(_) | Role::Failed(_) | Role::Removing => {
+                (self.group, self.progress, self.moving_since) = (None, None, None);
+                return;
+            }
+        };
+        if has_arrived && let Some(progress) = &mut self.progress {
+            progress.on_new_group();
+        }
+        if self.verdict == Verdict::Serving && has_left || self.verdict.takes_envelopes() && has_arrived {
+            self.moving_since = Some(now);
+        }
+    }
+
+    fn obstacle(&mut self, now: Duration, role: &Role<'_>) -> Option<Obstacle> {
+        match role {
+            Role::Consenter(consenter) => {
+                self.progress.get_or_insert_default().obstacle(now, now.saturating_sub(self.advanced_at), consenter)
+            }
+            Role::Follower(follower) => of_follower(follower, self.height, self.verdict == Verdict::Following),
+            Role::Changing => Some(Reason::Moving.into()),
+            Role::Failed(why) => Some(Obstacle::new(Reason::Failed, why)),
+            Role::Removing => Some(Reason::Removing.into()),
+        }
+    }
+
+    fn is_stuck(&self, now: Duration, reason: Reason) -> bool {
+        // A node that does not vote gets blocks all the same.
+        let since =
+            if reason == Reason::NotVoting { self.reason_since } else { self.reason_since.max(self.advanced_at) };
+        reason.patience().is_some_and(|patience| now.saturating_sub(since) >= patience)
+    }
+}
+
+/// A follower is well once it has all that its sources had. Before that, a block to come may make it a consenter.
+fn of_follower(follower: &Follower, height: u64, was_well: bool) -> Option<Obstacle> {
+    if let Some(fault) = &follower.fault {
+        return Some(Obstacle::new(Reason::Identity, fault));
+    }
+    if follower.is_member && follower.is_fenced {
+        return Some(Reason::Fenced.into());
+    }
+    let reason = match follower.sources {
+        _ if follower.is_starved => Reason::BlocksUnavailable,
+        _ if follower.is_member || follower.is_onboarding => Reason::Onboarding,
+        _ if was_well => return None,
+        Sources::Refuse => return None,
+        Sources::Have(newest) if height > newest => return None,
+        Sources::Have(_) | Sources::Unasked => Reason::Pulling,
+        Sources::Silent => Reason::NoSource,
+    };
+    Some(reason.into())
+}

@@ -1,0 +1,192 @@
+//! Finds what keeps a consenter from serving a channel.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fabric_channel::ChannelConfig;
+use mod_smart::{ReplicaId, Voters};
+
+use super::OVERDUE;
+use super::evidence::{Consenter, Group, Heights, Presence};
+use super::lag::Lag;
+use super::reason::Reason;
+use super::verdict::Obstacle;
+use crate::report::MemberReport;
+use crate::{Signers, guard};
+
+/// Whether each stage of a block's way keeps up with the one before it.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Execution, behind the group's decisions.
+    execution: Lag,
+    /// The group's state, behind a ledger that has its blocks from before a restart or a restore.
+    replay: Lag,
+    /// The ledger, behind the state.
+    storage: Lag,
+    /// The certificates, behind the ledger.
+    certificates: Lag,
+    /// Evaluating a policy is too slow for every judgement of every channel.
+    signing: Option<Signing>,
+}
+
+#[derive(Debug)]
+struct Signing {
+    config: Arc<ChannelConfig>,
+    signers: Arc<Signers>,
+    willing: Voters,
+    obstacle: Option<Obstacle>,
+}
+
+impl Progress {
+    /// The instances and members of another group have nothing to do with those before.
+    pub(super) fn on_new_group(&mut self) {
+        (self.execution, self.signing) = (Lag::default(), None);
+    }
+
+    /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
+    pub(super) fn obstacle(
+        &mut self,
+        now: Duration,
+        quiet_for: Duration,
+        consenter: &Consenter<'_>,
+    ) -> Option<Obstacle> {
+        let Heights { taken_up, cut, stored, certified } = consenter.heights;
+        let is_ledger_ahead = self.replay.is_behind(now, stored, cut);
+        let is_ledger_behind = self.storage.is_behind(now, cut, stored);
+        let is_uncertified = self.certificates.is_behind(now, stored, certified);
+        let is_behind = self.is_execution_behind(now, consenter.group);
+        let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));
+        let when = |holds: bool, reason: Reason| holds.then(|| Obstacle::from(reason));
+        let missing = |reason| {
+            let blocks = || format!("blocks {stored} to {} are missing here", cut - 1);
+            (stored < taken_up.min(cut)).then(|| Obstacle::new(reason, blocks()))
+        };
+        let own_fault = when(consenter.has_storage_failed, Reason::Storage)
+            .or_else(|| given(Reason::Identity, &consenter.identity_fault))
+            .or_else(|| given(Reason::Token, &consenter.token_fault));
+        let Some(group) = consenter.group else { return own_fault.or(Some(Reason::Starting.into())) };
+        own_fault
+            .or_else(|| unlinked(group, consenter))
+            .or_else(|| missing(Reason::BlocksUnavailable).filter(|_| consenter.is_starved))
+            .or_else(|| not_voting(group))
+            .or_else(|| missing(Reason::Fetching))
+            .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
+            .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
+            .or_else(|| when(!consenter.is_open || is_ledger_ahead, Reason::NotOpen))
+            .or_else(|| self.not_signing(group, consenter))
+            .or_else(|| when(group.standstill > OVERDUE, Reason::Standstill))
+            .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
+            .or_else(|| when(is_uncertified, Reason::NotCertified))
+            .or_else(|| when(consenter.has_moved, Reason::Moving))
+            .or_else(|| given(Reason::NoRoom, &consenter.room_fault))
+    }
+
+    /// Without a quorum the node does not know how far the group is, and has to show again that it keeps up.
+    fn is_execution_behind(&mut self, now: Duration, group: Option<&Group>) -> bool {
+        let Some(group) = group.filter(|group| group.view.is_quorum(group.linked())) else {
+            self.execution = Lag::default();
+            return true;
+        };
+        let claims = group.view.replicas().filter_map(|replica| Some((replica, group.report(replica)?.delivered)));
+        let goal = group.view.highest_believable(claims).unwrap_or_default().max(group.delivered);
+        self.execution.is_behind(now, goal.0, group.executed.0)
+    }
+
+    fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
+        // The configuration in force is then that of the next group.
+        if consenter.has_moved {
+            return None;
+        }
+        let Consenter { config, signers, .. } = consenter;
+        let willing = group.those(|report| report.channels.contains(config.channel_id()));
+        let is_same = |known: &Signing| {
+            Arc::ptr_eq(&known.config, config) && Arc::ptr_eq(&known.signers, signers) && known.willing == willing
+        };
+        let signing = self.signing.take().filter(is_same).unwrap_or_else(|| Signing {
+            config: Arc::clone(config),
+            signers: Arc::clone(signers),
+            willing,
+            obstacle: uncertifiable(group, config, signers, willing),
+        });
+        self.signing.insert(signing).obstacle.clone()
+    }
+}
+
+fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
+    let linked = group.linked();
+    if group.view.is_quorum(linked) {
+        let what = "no quorum of its consenters answers";
+        return (!consenter.has_heartbeats).then(|| Obstacle::new(Reason::NoQuorum, what));
+    }
+    let what = format!("no quorum of its consenters answers (not linked: {})", group.names_outside(linked));
+    let refusals = group.members.iter().filter_map(|member| match &member.presence {
+        Presence::Away(Some(why)) => Some(format!("node {} refuses the link: {why}", member.id)),
+        _ => None,
+    });
+    let all: Vec<String> = [what].into_iter().chain(consenter.link_fault.clone()).chain(refusals).collect();
+    Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
+}
+
+fn not_voting(group: &Group) -> Option<Obstacle> {
+    let voting = group.those(|report| report.votes);
+    if !group.view.is_quorum(voting) {
+        let what = format!("no quorum of its consenters votes (away or non-voting: {})", group.names_outside(voting));
+        return Some(Obstacle::new(Reason::TooFewVote, what));
+    }
+    (!voting.contains(group.me)).then(|| Reason::NotVoting.into())
+}
+
+/// Why the signatures of the `willing` members would not certify a block.
+fn uncertifiable(group: &Group, config: &ChannelConfig, signers: &Signers, willing: Voters) -> Option<Obstacle> {
+    let consenters = || group.view.replicas().zip(config.consenters());
+    let judged: Vec<_> = consenters()
+        .map(|(replica, member)| (replica, member.id, guard::signature_counts(config, signers, member)))
+        .collect();
+    let suffice = |is_among: &dyn Fn(ReplicaId) -> bool| {
+        let valid = || judged.iter().filter(|(replica, _, counts)| counts.is_ok() && is_among(*replica));
+        let ids: Vec<u32> = valid().map(|(_, id, _)| *id).collect();
+        group.view.is_delivery_quorum(valid().map(|(replica, ..)| *replica).collect())
+            && guard::can_certify(config, signers, &ids)
+    };
+    if suffice(&|replica| willing.contains(replica)) {
+        return None;
+    }
+    let invalid = judged.iter().filter_map(|(_, id, counts)| Some(format!("; node {id}: {}", counts.as_ref().err()?)));
+    let invalid: String = invalid.collect();
+    if !suffice(&|_| true) {
+        let what = format!("the signatures of all its consenters together do not certify a block{invalid}");
+        return Some(Obstacle::new(Reason::Policy, what));
+    }
+    let absent = group.names_outside(willing);
+    let what = format!("too few of its consenters sign its blocks (away, or without the channel: {absent}){invalid}");
+    Some(Obstacle::new(Reason::TooFewSign, what))
+}
+
+impl Group {
+    fn linked(&self) -> Voters {
+        self.those(|_| true)
+    }
+
+    /// The linked members whose report is like this, and those that send none.
+    fn those(&self, is_wanted: impl Fn(&MemberReport) -> bool) -> Voters {
+        let counts = |presence: &Presence| match presence {
+            Presence::Away(_) => false,
+            Presence::Linked => true,
+            Presence::Reporting(report) => is_wanted(report),
+        };
+        let members = self.view.replicas().zip(&self.members);
+        members.filter(|(_, member)| counts(&member.presence)).map(|(replica, _)| replica).collect()
+    }
+
+    fn report(&self, replica: ReplicaId) -> Option<&MemberReport> {
+        match &self.members.get(replica.index())?.presence {
+            Presence::Reporting(report) => Some(report),
+            Presence::Away(_) | Presence::Linked => None,
+        }
+    }
+
+    fn names_outside(&self, voters: Voters) -> String {
+        let others = self.view.replicas().zip(&self.members).filter(|(replica, _)| !voters.contains(*replica));
+        others.map(|(_, member)| format!("node {}", member.id)).collect::<Vec<_>>().join(", ")
+    }
+}

@@ -1,0 +1,161 @@
+//! What a node knows about one of its channels at one moment.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fabric_channel::ChannelConfig;
+use mod_smart::{GroupId, InstanceId, ReplicaId, View};
+
+use crate::Signers;
+use crate::report::MemberReport;
+
+/// All that a verdict rests on.
+#[derive(Clone, Debug)]
+pub struct Evidence<'a> {
+    /// How many blocks are final here.
+    pub height: u64,
+    /// What the node is in the channel.
+    pub role: Role<'a>,
+}
+
+/// What a node is in a channel.
+#[derive(Clone, Debug)]
+pub enum Role<'a> {
+    /// It orders the channel.
+    Consenter(Box<Consenter<'a>>),
+    /// It pulls the channel's blocks.
+    Follower(Follower),
+    /// It is between two roles or groups.
+    Changing,
+    /// It has given the channel up, for this cause.
+    Failed(String),
+    /// Its administrator removes the channel.
+    Removing,
+}
+
+/// What a node knows about a channel that it orders.
+#[derive(Clone, Debug)]
+pub struct Consenter<'a> {
+    /// The group in which it orders the channel.
+    pub group_id: GroupId,
+    /// That group, if it runs.
+    pub group: Option<&'a Group>,
+    /// The configuration in force.
+    pub config: Arc<ChannelConfig>,
+    /// Who signs as whom.
+    pub signers: Arc<Signers>,
+    /// How far the channel's blocks have come.
+    pub heights: Heights,
+    /// Has the group opened the channel, and can envelopes reach it?
+    pub is_open: bool,
+    /// Does the ledger hold blocks that this group must have ordered?
+    pub has_blocks_of_group: bool,
+    /// Has the group ordered its last block of the channel?
+    pub has_moved: bool,
+    /// Has a quorum given signs of life as often as the channel's configuration demands?
+    pub has_heartbeats: bool,
+    /// Has every other member failed to give the blocks that are missing here?
+    pub is_starved: bool,
+    /// Have storing or collecting its blocks ended?
+    pub has_storage_failed: bool,
+    /// Why the block signatures of this node do not count.
+    pub identity_fault: Option<String>,
+    /// Why the other members refuse the links of this node, as far as it can tell.
+    pub link_fault: Option<String>,
+    /// Why this node's token does not sign.
+    pub token_fault: Option<String>,
+    /// Why no envelopes are taken for lack of room.
+    pub room_fault: Option<String>,
+}
+
+/// Numbers of blocks at the stages of their way through a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Heights {
+    /// The height from which the node's state went on. Blocks below it come only from other nodes.
+    pub taken_up: u64,
+    /// Blocks that the group's state has here.
+    pub cut: u64,
+    /// Blocks in the ledger.
+    pub stored: u64,
+    /// Those of them that have a certificate; all of them at a node that collects none.
+    pub certified: u64,
+}
+
+/// What a node knows about one of its groups.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// Its thresholds.
+    pub view: View,
+    /// The node's place in it.
+    pub me: ReplicaId,
+    /// Its members, the node included, in the order of the view.
+    pub members: Vec<Member>,
+    /// Is the node taking over the state of the others?
+    pub is_transferring: bool,
+    /// The last instance that its replica has delivered.
+    pub delivered: InstanceId,
+    /// The last instance that it has executed.
+    pub executed: InstanceId,
+    /// For how long requests have waited while nothing was delivered.
+    pub standstill: Duration,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its consenter id.
+    pub id: u32,
+    /// What the node hears of it.
+    pub presence: Presence,
+}
+
+/// What a node hears of a member.
+#[derive(Clone, Debug)]
+pub enum Presence {
+    /// It is not linked in both directions, or has said nothing yet. With its reason, if it refuses the link.
+    Away(Option<String>),
+    /// It is linked, and runs a release that sends no reports. It counts as voting and signing.
+    Linked,
+    /// It is linked, and this is its latest report.
+    Reporting(Arc<MemberReport>),
+}
+
+/// What a node knows about a channel that it follows.
+#[derive(Clone, Debug, Default)]
+pub struct Follower {
+    /// Does the newest configuration that it knows make it a consenter?
+    pub is_member: bool,
+    /// Has it given up the channel's group in a recovery?
+    pub is_fenced: bool,
+    /// Does it lack the block that it was joined with?
+    pub is_onboarding: bool,
+    /// Has every source been asked for the next block in vain, and one lacks it?
+    pub is_starved: bool,
+    /// How far the channel's orderers were.
+    pub sources: Sources,
+    /// What is wrong with its identity or keys, if that spoils its work.
+    pub fault: Option<String>,
+}
+
+/// What the orderers of a channel have answered when a follower asked for their newest block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sources {
+    /// The first answers are on their way.
+    #[default]
+    Unasked,
+    /// None has answered.
+    Silent,
+    /// The follower may not read the channel any more, so nothing is left to pull.
+    Refuse,
+    /// They have the block with this number.
+    Have(u64),
+}
+
+impl Sources {
+    /// From the newest block of each source that has answered, where so many may lie.
+    #[must_use]
+    pub fn of(mut newest: Vec<u64>, faults: usize) -> Self {
+        newest.sort_unstable_by(|one, other| other.cmp(one));
+        newest.get(faults).or(newest.last()).map_or(Self::Silent, |number| Self::Have(*number))
+    }
+}

@@ -1,0 +1,76 @@
+//! Tells whether one counter keeps up with another.
+//!
+//! Each value of the leading counter is a goal with a deadline of its own. So progress that is too slow counts as a lag,
+//! and a load that never lets the counters meet does not.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::OVERDUE;
+
+/// It begins as behind, until a goal has been reached in good time.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    /// The goals that are not reached, with when they were set, oldest first.
+    goals: VecDeque<(Duration, u64)>,
+    keeps_up: bool,
+}
+
+impl Lag {
+    /// Notes both counters, and returns whether `reached` is behind.
+    pub(super) fn is_behind(&mut self, now: Duration, goal: u64, reached: u64) -> bool {
+        let age = |since: Duration| now.saturating_sub(since);
+        let met = self.goals.iter().take_while(|(_, goal)| *goal <= reached).count();
+        let is_prompt = self.goals.drain(..met).next_back().is_some_and(|(since, _)| age(since) <= PROMPT);
+        if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
+            self.goals.push_back((now, goal));
+        }
+        // One goal that is overdue says as much as many.
+        while self.goals.get(1).is_some_and(|(since, _)| age(*since) > OVERDUE) {
+            self.goals.pop_front();
+        }
+        self.keeps_up =
+            self.goals.front().is_none_or(|(since, _)| age(*since) <= OVERDUE && (self.keeps_up || is_prompt));
+        !self.keeps_up
+    }
+}
+
+/// Well below the limit, so that a lag near the limit does not come and go.
+const PROMPT: Duration = Duration::from_secs(OVERDUE.as_secs() / 2);
+
+/// Bounds the number of goals.
+const GOALS_APART: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The quarters of a second in which the second counter is behind.
+    fn behind(counters: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
+        let mut lag = Lag::default();
+        let is_behind = |at: &u64| {
+            let (goal, reached) = counters(*at);
+            assert!(lag.goals.len() < 100);
+            lag.is_behind(Duration::from_millis(250 * at), goal, reached)
+        };
+        (0..1000).filter(is_behind).collect()
+    }
+
+    #[test]
+    fn a_counter_that_is_always_a_little_late_is_behind_only_until_its_first_goal() {
+        assert_eq!(behind(|_| (7, 7)), [0_u64; 0]);
+        assert_eq!(behind(|at| (at + 3, at)), [0, 1, 2]);
+    }
+
+    #[test]
+    fn progress_that_is_too_slow_does_not_postpone_the_deadline() {
+        let late = behind(|at| (at, at / 2));
+        assert_eq!((late[0], late.len()), (115, 1000 - 115));
+    }
+
+    #[test]
+    fn a_counter_that_stops_is_behind_within_fifteen_seconds_and_until_it_is_prompt_again() {
+        let late = behind(|at| (at, if at < 100 { 0 } else { (5 * (at - 100)).min(at) }));
+        assert_eq!((late[0], late[late.len() - 1]), (58, 117));
+    }
+}

@@ -1,0 +1,213 @@
+//! The kinds of obstacles, each with its label, its remedy, and how long it may last.
+
+use std::time::Duration;
+
+use super::OVERDUE;
+
+/// Why a node does not do its work for a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The channel's group does not run here yet.
+    Starting,
+    /// The linked members are no quorum.
+    NoQuorum,
+    /// The linked members that vote are no quorum.
+    TooFewVote,
+    /// The others are a quorum, and this node does not vote.
+    NotVoting,
+    /// The ledger lacks blocks, which are being fetched.
+    Fetching,
+    /// The ledger lacks blocks that nobody gives.
+    BlocksUnavailable,
+    /// The node executes or stores too late.
+    Behind,
+    /// The ledger has blocks that the group's state lacks.
+    LedgerAhead,
+    /// The group has not opened the channel.
+    NotOpen,
+    /// The members that sign the channel's blocks cannot certify one, though all together could.
+    TooFewSign,
+    /// Not even all members could certify a block.
+    Policy,
+    /// Requests wait, and nothing is delivered.
+    Standstill,
+    /// Blocks wait for their certificates.
+    NotCertified,
+    /// The channel is between two groups or roles.
+    Moving,
+    /// The disk is nearly full.
+    NoRoom,
+    /// The channel does not accept an identity or key of this node.
+    Identity,
+    /// The HSM does not sign.
+    Token,
+    /// Blocks cannot be stored or collected.
+    Storage,
+    /// The node pulls blocks that it needs before it can take its role.
+    Onboarding,
+    /// A follower has not caught up.
+    Pulling,
+    /// A follower does not know how far the channel is.
+    NoSource,
+    /// The node has given up the channel's group in a recovery.
+    Fenced,
+    /// The node has given the channel up.
+    Failed,
+    /// The channel is being removed.
+    Removing,
+}
+
+impl Reason {
+    /// Every reason.
+    pub const ALL: [Self; 24] = [
+        Self::Starting,
+        Self::NoQuorum,
+        Self::TooFewVote,
+        Self::NotVoting,
+        Self::Fetching,
+        Self::BlocksUnavailable,
+        Self::Behind,
+        Self::LedgerAhead,
+        Self::NotOpen,
+        Self::TooFewSign,
+        Self::Policy,
+        Self::Standstill,
+        Self::NotCertified,
+        Self::Moving,
+        Self::NoRoom,
+        Self::Identity,
+        Self::Token,
+        Self::Storage,
+        Self::Onboarding,
+        Self::Pulling,
+        Self::NoSource,
+        Self::Fenced,
+        Self::Failed,
+        Self::Removing,
+    ];
+
+    /// The word for reports, metrics and alerts.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::NoQuorum => "no_quorum",
+            Self::TooFewVote => "too_few_vote",
+            Self::NotVoting => "not_voting",
+            Self::Fetching => "fetching",
+            Self::BlocksUnavailable => "blocks_unavailable",
+            Self::Behind => "behind",
+            Self::LedgerAhead => "ledger_ahead",
+            Self::NotOpen => "not_open",
+            Self::TooFewSign => "too_few_sign",
+            Self::Policy => "policy",
+            Self::Standstill => "standstill",
+            Self::NotCertified => "not_certified",
+            Self::Moving => "moving",
+            Self::NoRoom => "no_room",
+            Self::Identity => "identity",
+            Self::Token => "token",
+            Self::Storage => "storage",
+            Self::Onboarding => "onboarding",
+            Self::Pulling => "pulling",
+            Self::NoSource => "no_source",
+            Self::Fenced => "fenced",
+            Self::Failed => "failed",
+            Self::Removing => "removing",
+        }
+    }
+
+    /// How long it may last, while the channel does not advance, before the node is stuck. None if it may last for ever.
+    pub(super) const fn patience(self) -> Option<Duration> {
+        match self {
+            Self::Policy | Self::NoRoom | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
+                Some(Duration::ZERO)
+            }
+            Self::BlocksUnavailable | Self::LedgerAhead | Self::Standstill | Self::NotCertified => Some(OVERDUE),
+            Self::NotVoting => Some(READMISSION_MAX),
+            _ => None,
+        }
+    }
+
+    /// What is the matter, where there is no more to tell.
+    pub(super) const fn cause(self) -> &'static str {
+        match self {
+            Self::Starting => "its ordering group is starting here",
+            Self::NoQuorum => "no quorum of its consenters answers",
+            Self::TooFewVote => "no quorum of its consenters votes",
+            Self::NotVoting => "this node does not vote yet, because it is new to the group or has no journal of it",
+            Self::Fetching | Self::BlocksUnavailable => "blocks are missing here",
+            Self::Behind => "this node is behind the others",
+            Self::LedgerAhead => "the ledger has blocks that its ordering group does not know of here",
+            Self::NotOpen => "it is not open: too few of its consenters have joined it",
+            Self::TooFewSign | Self::Policy => "its consenters cannot certify a block",
+            Self::Standstill => "requests wait, and nothing is ordered",
+            Self::NotCertified => "its blocks wait for signatures, so peers do not get them",
+            Self::Moving => "it is moving to another ordering group",
+            Self::NoRoom => "there is no room on the disk",
+            Self::Identity => "the channel does not accept the identity of this node",
+            Self::Token => "the token does not sign",
+            Self::Storage => "its blocks can no longer be stored or collected",
+            Self::Onboarding => "the blocks that this node needs to take part are being fetched",
+            Self::Pulling => "this follower has not caught up yet",
+            Self::NoSource => "none of its orderers tells this follower how far the channel is",
+            Self::Fenced => "this node has given up its ordering group in a recovery",
+            Self::Failed => "the last operation on it failed",
+            Self::Removing => "it is being removed",
+        }
+    }
+
+    pub(super) const fn remedy(self) -> &'static str {
+        match self {
+            Self::Starting | Self::Fetching | Self::LedgerAhead | Self::Moving | Self::Pulling | Self::Removing => {
+                "Wait"
+            }
+            Self::NoQuorum => {
+                "Start the missing nodes and join them to the channel, or repair the network \
+                 (docs/troubleshooting.md#a-network-partition)"
+            }
+            Self::TooFewVote => {
+                "Start the missing nodes. The members of a new group vote within seconds; for others, see \
+                 docs/backup-and-recovery.md#how-many-disks-may-be-lost"
+            }
+            Self::NotVoting => "Wait until the others have admitted it, and keep them running",
+            Self::BlocksUnavailable => {
+                "Wait: this node asks the others again, and looks for the start of a pruned ledger"
+            }
+            Self::Behind => "Wait. If it lasts, look for a slow disk, token or link",
+            Self::NotOpen => "Join the other consenters with the same block (docs/channels.md#osnadmin)",
+            Self::TooFewSign => "Start these nodes, or join them to the channel and let them catch up",
+            Self::Policy => {
+                "Restart the consenters with certificates that satisfy BlockValidation \
+                 (docs/troubleshooting.md#the-channel-does-not-accept-the-node)"
+            }
+            Self::Standstill => "Compare `status` on all nodes, and look for hung nodes and full disks",
+            Self::NotCertified => "Look for late nodes and bad signatures in `status`, and for a slow disk here",
+            Self::NoRoom => "Free space (docs/backup-and-recovery.md#a-full-disk)",
+            Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",
+            Self::Token => "Repair the token or the way to it (docs/keys.md#when-the-token-fails)",
+            Self::Storage => "Keep the log, and restart the node",
+            Self::Onboarding => "Wait. If the height does not grow, check that the channel's orderers are in reach",
+            Self::NoSource => "Check that the channel's orderers are in reach, or remove a channel that has ended",
+            Self::Fenced => "Finish the recovery (docs/disaster-recovery.md)",
+            Self::Failed => "See docs/troubleshooting.md#a-channel-is-stuck",
+        }
+    }
+
+    pub(super) const fn remedy_when_stuck(self) -> &'static str {
+        match self {
+            Self::BlocksUnavailable => {
+                "No other node gives them. Restore the ledger of one node from a backup; if the channel was removed \
+                 everywhere, remove it again and choose a new name (docs/troubleshooting.md#a-channel-is-stuck)"
+            }
+            Self::LedgerAhead => {
+                "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"
+            }
+            Self::NotVoting => "Keep all other nodes running, and restart this one",
+            _ => self.remedy(),
+        }
+    }
+}
+
+/// A group grants a member one readmission in ten minutes.
+const READMISSION_MAX: Duration = Duration::from_secs(11 * 60);

@@ -1,0 +1,253 @@
+//! The verdict in each state that a channel of four consenters goes through.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::Block;
+use mod_smart::{InstanceId, ReplicaId, View};
+use prost::Message as _;
+
+use super::*;
+use crate::report::MemberReport;
+
+/// Node 1 of a BFT channel with ten blocks, with a clock.
+struct World {
+    judge: Judge,
+    now: Duration,
+    config: Arc<ChannelConfig>,
+    group: Group,
+    group_id: GroupId,
+    heights: Heights,
+    change: fn(&mut Consenter<'_>),
+}
+
+impl World {
+    fn starting() -> Self {
+        let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
+        let config = Arc::new(ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap());
+        let (group_id, delivered) = (GroupId([1; 32]), InstanceId(20));
+        let channels = BTreeSet::from([config.channel_id().clone()]);
+        let report = Arc::new(MemberReport { votes: true, delivered, channels, ..MemberReport::default() });
+        let group = Group {
+            view: View::flat(group_id, 4).unwrap(),
+            me: ReplicaId(0),
+            members: (1..=4).map(|id| Member { id, presence: Presence::Reporting(report.clone()) }).collect(),
+            is_transferring: false,
+            delivered,
+            executed: delivered,
+            standstill: Duration::ZERO,
+        };
+        let heights = Heights { taken_up: 10, cut: 10, stored: 10, certified: 10 };
+        let now = Duration::ZERO;
+        Self { judge: Judge::resumed(now), now, config, group, group_id, heights, change: |_| {} }
+    }
+
+    fn serving() -> Self {
+        let mut world = Self::starting();
+        assert_eq!(world.after(0), "serving");
+        world
+    }
+
+    fn says(&mut self, id: usize, change: impl FnOnce(&mut MemberReport)) {
+        let Presence::Reporting(report) = &mut self.group.members[id - 1].presence else { unreachable!() };
+        change(Arc::make_mut(report));
+    }
+
+    fn leaves(&mut self, id: usize) {
+        self.group.members[id - 1].presence = Presence::Away(None);
+    }
+
+    /// The state and reason after so many seconds in which nothing changes.
+    fn after(&mut self, seconds: u32) -> String {
+        self.look();
+        for _ in 0..4 * seconds {
+            self.now += Duration::from_millis(250);
+            self.look();
+        }
+        shown(self.judge.verdict())
+    }
+
+    fn look(&mut self) {
+        let mut consenter = Consenter {
+            group_id: self.group_id,
+            group: Some(&self.group),
+            config: Arc::clone(&self.config),
+            signers: Arc::default(),
+            heights: self.heights,
+            is_open: true,
+            has_blocks_of_group: self.heights.stored > 1,
+            has_moved: false,
+            has_heartbeats: true,
+            is_starved: false,
+            has_storage_failed: false,
+            identity_fault: None,
+            link_fault: None,
+            token_fault: None,
+            room_fault: None,
+        };
+        (self.change)(&mut consenter);
+        let evidence = Evidence { height: self.heights.certified, role: Role::Consenter(Box::new(consenter)) };
+        self.judge.judge(self.now, &evidence);
+    }
+}
+
+fn shown(verdict: &Verdict) -> String {
+    match verdict {
+        Verdict::Waiting(it) | Verdict::Stuck(it) => format!("{} {}", verdict.state(), it.reason.label()),
+        _ => verdict.state().to_owned(),
+    }
+}
+
+#[test]
+fn an_idle_channel_is_served_for_ever_whatever_one_member_says() {
+    let lies: [fn(&mut MemberReport); 3] =
+        [|it| it.votes = false, |it| it.channels.clear(), |it| it.delivered = InstanceId(u64::MAX)];
+    for lie in lies {
+        let mut world = World::serving();
+        world.says(2, lie);
+        assert_eq!(world.after(60), "serving");
+    }
+}
+
+#[test]
+fn members_of_an_earlier_release_count_as_voting_and_signing() {
+    let mut world = World::starting();
+    world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_cause_that_can_be_computed_ends_the_service_at_once_and_names_the_members() {
+    let causes: [(fn(&mut World), _); 3] = [
+        (|world| world.leaves(3), "waiting no_quorum"),
+        (|world| world.says(3, |it| it.votes = false), "waiting too_few_vote"),
+        (|world| world.says(3, |it| it.channels.clear()), "waiting too_few_sign"),
+    ];
+    for (cause, expected) in causes {
+        let mut world = World::serving();
+        world.leaves(4);
+        assert_eq!(world.after(20), "serving");
+        cause(&mut world);
+        assert_eq!(world.after(0), expected);
+        assert!(world.judge.verdict().to_string().contains("node 3, node 4"), "{}", world.judge.verdict());
+    }
+}
+
+#[test]
+fn what_no_report_shows_ends_the_service_within_fifteen_seconds() {
+    let mut world = World::serving();
+    world.heights = Heights { cut: 11, stored: 11, ..world.heights };
+    assert_eq!(
+        [world.after(13), world.after(2), world.after(15)],
+        ["serving", "waiting not_certified", "stuck not_certified"]
+    );
+    world.heights.certified = 11;
+    assert_eq!(world.after(0), "serving");
+
+    world.group.standstill = Duration::from_secs(15);
+    assert_eq!([world.after(0), world.after(15)], ["waiting standstill", "stuck standstill"]);
+}
+
+#[test]
+fn a_node_whose_disk_is_slow_is_behind_although_it_advances() {
+    let mut world = World::serving();
+    let states: Vec<String> = (0..30)
+        .map(|second| {
+            world.heights =
+                Heights { cut: 10 + 20 * second, stored: 10 + second, certified: 10 + second, taken_up: 10 };
+            world.after(1)
+        })
+        .collect();
+    assert_eq!([&states[10], &states[16], &states[29]], ["serving", "waiting behind", "waiting behind"]);
+}
+
+#[test]
+fn a_restored_node_is_returning_until_it_has_caught_up_and_votes() {
+    let mut world = World::starting();
+    world.says(1, |it| (it.votes, it.delivered) = (false, InstanceId(0)));
+    (world.group.delivered, world.group.executed, world.heights.cut) = (InstanceId(0), InstanceId(0), 0);
+    let step = |world: &mut World| (world.after(30), world.judge.is_returning(world.now));
+    assert_eq!(step(&mut world), ("waiting not_voting".to_owned(), true));
+    world.says(1, |it| it.votes = true);
+    assert_eq!(step(&mut world), ("waiting behind".to_owned(), true));
+    (world.group.executed, world.heights.cut, world.heights.taken_up) = (InstanceId(20), 50, 50);
+    assert_eq!(step(&mut world), ("waiting fetching".to_owned(), true));
+    (world.heights.stored, world.heights.certified) = (50, 50);
+    assert_eq!(step(&mut world), ("serving".to_owned(), false));
+}
+
+#[test]
+fn a_node_that_was_cut_off_shows_that_it_has_caught_up_before_it_serves() {
+    let (mut world, linked) = (World::serving(), World::starting().group.members);
+    (2..=4).for_each(|id| world.leaves(id));
+    assert_eq!(world.after(1), "waiting no_quorum");
+    world.group.members = linked;
+    (2..=3).for_each(|id| world.says(id, |it| it.delivered = InstanceId(900)));
+    assert_eq!(world.after(0), "waiting behind");
+    world.group.executed = InstanceId(900);
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_channel_that_cannot_come_back_is_stuck_and_not_waited_for() {
+    let mut rejoined = World::starting();
+    (rejoined.heights.stored, rejoined.heights.certified) = (1, 1);
+    rejoined.change = |it| it.is_starved = true;
+    let mut forgotten = World::starting();
+    (forgotten.heights.cut, forgotten.heights.taken_up) = (3, 0);
+    for (mut world, reason) in [(rejoined, "blocks_unavailable"), (forgotten, "ledger_ahead")] {
+        assert_eq!([world.after(0), world.after(15)], [format!("waiting {reason}"), format!("stuck {reason}")]);
+        assert!(!world.judge.is_returning(world.now) && world.judge.warns_frontends(world.now));
+    }
+}
+
+#[test]
+fn envelopes_wait_during_a_move_but_not_for_a_group_that_does_not_begin() {
+    let mut world = World::serving();
+    world.change = |it| it.has_moved = true;
+    assert_eq!(world.after(1), "moving");
+    world.group_id = GroupId([2; 32]);
+    world.change = |_| {};
+    (1..=4).for_each(|id| world.says(id, |it| it.votes = false));
+    assert_eq!([world.after(13), world.after(2)], ["moving", "waiting too_few_vote"]);
+
+    let mut restored = World::starting();
+    restored.change = |it| it.has_moved = true;
+    assert_eq!(restored.after(0), "waiting moving", "it has not served the channel since its start");
+}
+
+#[test]
+fn a_full_disk_leaves_updates_and_readers_alone() {
+    let mut world = World::serving();
+    world.change = |it| it.room_fault = Some("full".to_owned());
+    assert_eq!(world.after(10), "stuck no_room");
+    let verdict = world.judge.verdict();
+    assert!(verdict.takes_updates() && !verdict.takes_envelopes());
+    assert_eq!(world.judge.keeps_readers_waiting_for(world.now), None);
+}
+
+#[test]
+fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
+    let verdict = |follower: Follower| {
+        shown(
+            Judge::resumed(Duration::ZERO)
+                .judge(Duration::ZERO, &Evidence { height: 10, role: Role::Follower(follower) }),
+        )
+    };
+    let behind = |sources| verdict(Follower { sources, ..Follower::default() });
+    assert_eq!([behind(Sources::Unasked), behind(Sources::Have(10))], ["waiting pulling"; 2]);
+    assert_eq!(behind(Sources::of(vec![9, u64::MAX, 9], 1)), "following");
+    assert_eq!(behind(Sources::of(Vec::new(), 1)), "waiting no_source");
+    let member = Follower { is_member: true, sources: Sources::Have(9), ..Follower::default() };
+    assert_eq!(verdict(member.clone()), "waiting onboarding");
+    assert_eq!(verdict(Follower { is_fenced: true, ..member }), "stuck fenced");
+}
+
+#[test]
+fn the_manual_explains_every_reason() {
+    let manual = include_str!("../../../docs/monitoring.md");
+    let unexplained = Reason::ALL.map(Reason::label).into_iter().filter(|it| !manual.contains(&format!("| `{it}` |")));
+    assert_eq!(unexplained.collect::<Vec<_>>(), [""; 0]);
+}

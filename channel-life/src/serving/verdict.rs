@@ -1,0 +1,115 @@
+//! The answer to whether a node serves a channel.
+
+use std::fmt;
+
+use super::reason::Reason;
+
+/// What a node does for a channel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// An envelope that it acknowledges now will be in a certified block.
+    Serving,
+    /// It has served the channel until it moved, a moment ago. Envelopes wait for the new group.
+    Moving,
+    /// It is no consenter, and has caught up.
+    Following,
+    /// It does not do its work. That may pass by itself, or when other nodes return.
+    Waiting(Obstacle),
+    /// It does not do its work, and will not until somebody acts.
+    Stuck(Obstacle),
+}
+
+/// What keeps a node from its work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// Its kind.
+    pub reason: Reason,
+    /// What is the matter, for people.
+    pub cause: String,
+}
+
+impl Obstacle {
+    pub(super) fn new(reason: Reason, cause: impl Into<String>) -> Self {
+        Self { reason, cause: cause.into() }
+    }
+}
+
+impl From<Reason> for Obstacle {
+    fn from(reason: Reason) -> Self {
+        Self::new(reason, reason.cause())
+    }
+}
+
+impl Verdict {
+    /// The verdict before there is any evidence.
+    #[must_use]
+    pub fn starting() -> Self {
+        Self::Waiting(Reason::Starting.into())
+    }
+
+    /// The word for reports and labels.
+    #[must_use]
+    pub const fn state(&self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Moving => "moving",
+            Self::Following => "following",
+            Self::Waiting(_) => "waiting",
+            Self::Stuck(_) => "stuck",
+        }
+    }
+
+    /// Why the node does not do its work, if it does not.
+    #[must_use]
+    pub const fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::Serving | Self::Following => None,
+            Self::Moving => Some(Reason::Moving),
+            Self::Waiting(obstacle) | Self::Stuck(obstacle) => Some(obstacle.reason),
+        }
+    }
+
+    /// Does the node do all that the channel asks of it?
+    #[must_use]
+    pub const fn is_well(&self) -> bool {
+        self.reason().is_none()
+    }
+
+    /// Does Broadcast take ordinary envelopes?
+    #[must_use]
+    pub const fn takes_envelopes(&self) -> bool {
+        matches!(self, Self::Serving | Self::Moving)
+    }
+
+    /// Does Broadcast take configuration updates? One may be what makes room on the disk.
+    #[must_use]
+    pub const fn takes_updates(&self) -> bool {
+        self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoRoom))
+    }
+
+    /// What is the matter, if anything is.
+    #[must_use]
+    pub fn cause(&self) -> Option<&str> {
+        match self {
+            Self::Waiting(obstacle) | Self::Stuck(obstacle) => Some(&obstacle.cause),
+            _ => self.reason().map(Reason::cause),
+        }
+    }
+
+    /// What the operator does about it.
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        let reason = self.reason()?;
+        Some(if matches!(self, Self::Stuck(_)) { reason.remedy_when_stuck() } else { reason.remedy() })
+    }
+}
+
+/// The cause with its remedy, or else the state.
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause().zip(self.remedy()) {
+            Some((cause, remedy)) => write!(f, "{cause}. {remedy}"),
+            None => f.write_str(self.state()),
+        }
+    }
+}

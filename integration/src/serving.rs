@@ -1,0 +1,123 @@
+//! Checks that a node which says that it serves a channel delivers an envelope.
+//!
+//! Every network of the tests does this when it is dropped, in whatever state its test has left it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use fabric_proto::common::Status;
+use frontend_shim::process::status::StatusReport;
+use futures::future::join_all;
+use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFactory, Seek};
+use tokio::time::{Instant, timeout};
+
+use crate::client::{Key, key_of};
+use crate::site::{PATIENCE, Site};
+
+/// Sends envelopes to a node for as long as it says that it serves the user's channel, until it has delivered one.
+/// Returns whether it has. A node that takes nothing from this user, or has no clients at all, passes.
+///
+/// # Errors
+/// It goes on saying so, and delivers none.
+pub async fn check(
+    status: impl AsyncFn() -> Option<StatusReport>,
+    endpoint: &Endpoint,
+    user: &EnvelopeFactory,
+) -> anyhow::Result<bool> {
+    let serves = async || {
+        let report = timeout(ANSWER_TIMEOUT, status()).await.ok()??;
+        let mut verdicts = report.sections.get("service")?.as_array()?.iter();
+        verdicts.find(|it| it["channel"] == user.channel().as_str() && it["state"] == "serving")?;
+        Some(report.channels.iter().find(|it| it.id == user.channel().as_str())?.certified_height)
+    };
+    let Some(height) = serves().await else { return Ok(false) };
+    let (deadline, mut sent) = (Instant::now() + PATIENCE, BTreeSet::new());
+    loop {
+        let last = match timeout(ANSWER_TIMEOUT, attempt(endpoint, user, height, &mut sent)).await {
+            Ok(Ok(Attempt::Delivered)) => return Ok(true),
+            Ok(Ok(Attempt::Unwelcome)) => return Ok(false),
+            Ok(Err(error)) => format!("{error:#}"),
+            Err(_) => "no answer".to_owned(),
+        };
+        tokio::time::sleep(PAUSE).await;
+        if serves().await.is_none() {
+            return Ok(false);
+        }
+        if Instant::now() > deadline {
+            bail!("{} says that it serves channel {}, and delivers nothing: {last}", endpoint.name(), user.channel());
+        }
+    }
+}
+
+/// Runs such checks at the same time from code that cannot wait, such as a destructor. Does nothing during a panic.
+///
+/// # Panics
+/// One of them fails.
+pub fn assert_all<F>(checks: impl FnOnce() -> Vec<F> + Send)
+where
+    F: Future<Output = anyhow::Result<bool>>,
+{
+    if std::thread::panicking() {
+        return;
+    }
+    let checking = || -> anyhow::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(join_all(checks())).into_iter().try_for_each(|checked| checked.map(drop))
+    };
+    match std::thread::scope(|scope| scope.spawn(checking).join()) {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => panic!("{error:#}"),
+        Err(panic) => std::panic::resume_unwind(panic),
+    }
+}
+
+impl Site {
+    /// [`check`] at every node.
+    pub(crate) fn assert_serving_is_true(&self) {
+        let at = async |id| check(async || self.status(id).await.ok(), &self.endpoint(id)?, self.user()).await;
+        assert_all(|| self.ids().into_iter().map(&at).collect());
+    }
+}
+
+enum Attempt {
+    Delivered,
+    /// The node does not let this user write or read, whether it serves the channel or not.
+    Unwelcome,
+}
+
+/// Each attempt sends more than all before it, because a test may have set a long batch timeout.
+async fn attempt(
+    endpoint: &Endpoint,
+    user: &EnvelopeFactory,
+    height: u64,
+    sent: &mut BTreeSet<Key>,
+) -> anyhow::Result<Attempt> {
+    let Ok(connection) = endpoint.connect().await else { return Ok(Attempt::Unwelcome) };
+    let (client, mut answers) = (BroadcastClient::open(&connection), Vec::new());
+    for _ in 0..(4 * sent.len()).clamp(1, AT_ONCE_MAX) {
+        let envelope = user.transaction_of_size(10);
+        sent.insert(key_of(&envelope));
+        answers.push(client.submit(envelope).await);
+    }
+    for pending in answers {
+        let Ok(answer) = async { pending?.answer().await }.await else { return Ok(Attempt::Unwelcome) };
+        match answer.status {
+            Status::Success => {}
+            Status::ServiceUnavailable if !answer.info.contains("maintenance mode") => bail!("{}", answer.info),
+            _ => return Ok(Attempt::Unwelcome),
+        }
+    }
+    let mut blocks = DeliverClient::open(&connection, user, Seek::from(height)).await?;
+    loop {
+        let block = timeout(BLOCK_TIMEOUT, blocks.next()).await.context("no block comes")??.context("Deliver ends")?;
+        if block.entries().iter().any(|envelope| sent.contains(&key_of(envelope))) {
+            return Ok(Attempt::Delivered);
+        }
+    }
+}
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const BLOCK_TIMEOUT: Duration = Duration::from_millis(700);
+const PAUSE: Duration = Duration::from_millis(100);
+const AT_ONCE_MAX: usize = 200;

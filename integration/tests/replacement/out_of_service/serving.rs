@@ -1,0 +1,249 @@
+//! Ordinary steps of operators, after which every signal of a node must be true.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use fabric_proto::ChannelId;
+use fabric_proto::common::Status;
+use integration::client::{answer, blocks};
+use integration::process::Process;
+use integration::site::wait_until;
+use integration::skip::say_skipped;
+use integration::standalone::StandaloneFrontend;
+use nix::sys::signal::Signal;
+use orderer_node::client::EnvelopeFactory;
+use serde_json::Value;
+
+use super::{UNAVAILABLE, end_of};
+use crate::admin::{delete, get, join};
+use crate::clients::Clients;
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let other = orderers.join_other().await;
+    let sent = orderers.order(1, 1).await;
+    orderers.check_chain(&sent).await;
+
+    // The two that keep it vote with the others, but their signatures are too few.
+    for id in [3, 4] {
+        assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
+    }
+    orderers.all_signals_say(1, ("waiting", "too_few_sign"), "node 3, node 4").await;
+    for id in [1, 2] {
+        assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
+    }
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+        assert_eq!(orderers.answer(id).await.0, Status::ServiceUnavailable);
+    }
+    let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
+    for id in 1..=4 {
+        orderers.all_signals_say(id, ("stuck", "blocks_unavailable"), "blocks 1 to 1 are missing").await;
+        assert_eq!(orderers.readyz(id, ["", "?channel=other", "?all"]).await, [200, 200, 503]);
+    }
+    let (status, info) =
+        answer(&frontend.endpoints().unwrap()[0], orderers.user.transaction_of_size(10)).await.unwrap();
+    assert!(status == Status::ServiceUnavailable && info.contains("too few of its nodes serve it"), "{info}");
+
+    let before = orderers.section(1, "ordering").await[0]["delivered"].as_u64();
+    let has_checkpoint = async || {
+        orderers.order_from(&other, 1, (1, 10)).await;
+        Ok(orderers.section(1, "ordering").await[0]["stable_checkpoint"].as_u64() > before)
+    };
+    wait_until("the group takes checkpoints", has_checkpoint).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_restored_from_before_a_move_is_ready_only_when_it_votes_in_the_present_group() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
+    orderers.set(1..=5, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    let mut sent = orderers.order(1, 1).await;
+    for id in [3, 4] {
+        orderers.wait_until_ready(id).await;
+        orderers.back_up(id).await;
+    }
+    for _ in 0..30 {
+        sent.extend(orderers.order(1, 1).await);
+    }
+    orderers.change(1, &["consenter", "remove", "--id", "5"]).await;
+    sent.extend(orderers.order(1, 1).await);
+    let height = orderers.check_chain(&sent).await;
+    let present = orderers.section(1, "ordering").await[0]["group"].clone();
+
+    orderers.restore(4).await;
+    let is_ready = async {
+        while orderers.readyz(4, [""]).await != [200] {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(integration::site::PATIENCE, is_ready).await.unwrap();
+    let groups = orderers.section(4, "ordering").await;
+    assert!(groups[0]["group"] == present && groups[0]["is_silent"] == false, "{groups}");
+    assert!(orderers.info(4).await["height"].as_u64() >= Some(height));
+
+    orderers.wait_until_ready(4).await;
+    orderers.restore(3).await;
+    sent.extend(orderers.order(4, 1).await);
+    orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_all_come_back_from_backups_do_not_begin_the_chain_again() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    (1..=4).for_each(|id| orderers.kill(id));
+    for id in 1..=4 {
+        fs::remove_dir_all(orderers.data(id).join("groups")).unwrap();
+        fs::remove_dir_all(orderers.folder(id).join("wal")).unwrap();
+        orderers.start_again(id).await;
+    }
+    for id in 1..=4 {
+        assert_eq!(orderers.answer(id).await.0, Status::ServiceUnavailable);
+    }
+    orderers.all_signals_say(1, ("stuck", "ledger_ahead"), "Do not remove the channel").await;
+    assert_eq!(orderers.readyz(1, [""]).await, [503]);
+    assert!(blocks(&orderers.endpoint(1), &orderers.user, 2).await.is_ok(), "peers still get what there is");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_go() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let sent = orderers.order(1, 1).await;
+    let height = orderers.check_chain(&sent).await;
+    let Some(_slowing) = slow_down_ledger(&orderers, 4).await else {
+        return say_skipped("a slow ledger needs strace, and the right to trace a process");
+    };
+    let peer = orderers.read(4, &orderers.user, height).await;
+    let clients = Clients::wandering(&orderers, &[1, 2], 2, Duration::from_millis(100));
+    assert_eq!(end_of(peer).await.1, UNAVAILABLE);
+    orderers.all_signals_say(4, ("waiting", "behind"), "behind the others").await;
+    assert_eq!([orderers.readyz(4, [""]).await, orderers.readyz(1, ["?all"]).await], [[503], [200]]);
+    clients.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_whose_members_hang_stops_taking_envelopes_and_orders_those_that_it_took() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 1).await;
+    [3, 4].into_iter().for_each(|id| orderers.process(id).pause().unwrap());
+    let is_refused = async || {
+        let envelope = orderers.user.transaction_of_size(10);
+        let (status, info) = answer(&orderers.endpoint(1), envelope.clone()).await?;
+        sent.extend((status == Status::Success).then_some(envelope));
+        Ok(info.contains("try another one"))
+    };
+    wait_until("envelopes are refused", is_refused).await.unwrap();
+    assert_eq!(orderers.readyz(1, [""]).await, [503]);
+    [3, 4].into_iter().for_each(|id| orderers.process(id).resume().unwrap());
+    orderers.check_chain(&sent).await;
+    orderers.wait_until_ready(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_waits_for_the_others_and_does_not_speak_of_a_lost_disk() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_again(2).await;
+    assert_eq!(orderers.readyz(2, ["", "?all", "?channel=testchannel"]).await, [200, 503, 503], "nothing is joined");
+    orderers.start_and_join(&[1]).await;
+    assert_eq!(orderers.info(1).await["status"], "active", "as Fabric says of a new channel");
+    wait_until("a hint", async || Ok(orderers.said(1).contains("it may not have joined yet"))).await.unwrap();
+    assert_eq!(join(orderers.admin(2), &orderers.genesis).await.status, 201);
+    let mut said = get(orderers.operations(1), "/status.json").await.text();
+    assert!(said.contains("no quorum of its consenters answers"), "{said}");
+    orderers.start_and_join(&[3]).await;
+    orderers.wait_until_ready(1).await;
+    said += &get(orderers.operations(1), "/status.json").await.text();
+    assert!(!said.contains("lost"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_until_it_is_removed_or_joined() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    for channel in [CHANNEL, OTHER] {
+        let chain = orderers.data(1).join("chains").join(channel);
+        fs::create_dir_all(&chain).unwrap();
+        fs::write(chain.join("blockfile_000000"), b"\x03\xff\xff\xff\x03\xff\xff\xff").unwrap();
+    }
+    orderers.start_again(1).await;
+    orderers.wait_for_reason(1, "it cannot be taken over").await;
+    orderers.assert_sends_away(1, "out of service").await;
+    assert_eq!(orderers.info(1).await["status"], "failed");
+
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+    orderers.order(1, 1).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    orderers.start_again(1).await;
+    orderers.wait_until_ready(1).await;
+}
+
+impl Orderers {
+    /// Joins a second channel of the same nodes, and gives its user.
+    async fn join_other(&self) -> EnvelopeFactory {
+        for id in 1..=4 {
+            assert_eq!(join(self.admin(id), &self.genesis_of(OTHER)).await.status, 201);
+        }
+        let (msp, msp_id) = self.keys.user();
+        let user = EnvelopeFactory::load(ChannelId::new(OTHER).unwrap(), &msp, msp_id).unwrap();
+        self.order_from(&user, 1, (1, 10)).await;
+        user
+    }
+
+    async fn readyz<const N: usize>(&self, id: u16, queries: [&str; N]) -> [u16; N] {
+        let mut statuses = [0; N];
+        for (status, query) in statuses.iter_mut().zip(queries) {
+            *status = get(self.operations(id), &format!("/readyz{query}")).await.status;
+        }
+        statuses
+    }
+
+    /// Waits for this verdict on the test channel. Broadcast, `osnadmin`, `/readyz` and the gauge must then say the
+    /// same, with these words.
+    pub async fn all_signals_say(&self, id: u16, (state, reason): (&str, &str), words: &str) {
+        let mut verdict = Value::Null;
+        let is_reached = async || {
+            let all = self.section(id, "service").await;
+            verdict = all.as_array().unwrap().iter().find(|it| it["channel"] == CHANNEL).unwrap().clone();
+            Ok(verdict["state"] == state && verdict["reason"] == reason && verdict.to_string().contains(words))
+        };
+        let waited = wait_until(reason, is_reached).await;
+        assert!(waited.is_ok(), "orderer {id}: {verdict}");
+        let text = format!("{}. {}", verdict["cause"].as_str().unwrap(), verdict["remedy"].as_str().unwrap());
+        self.assert_sends_away(id, &text).await;
+        let (info, status) = (self.info(id).await, if state == "stuck" { "failed" } else { "onboarding" });
+        assert!(info["status"] == status && info["reason"] == text, "{info}");
+        let ready = get(self.operations(id), &format!("/readyz?channel={CHANNEL}")).await;
+        assert!(ready.status == 503 && ready.json()["components"][1]["reasons"][0] == text, "{}", ready.text());
+        let gauge =
+            format!("ordering_channel_serving{{channel=\"{CHANNEL}\",state=\"{state}\",reason=\"{reason}\"}} 0\n");
+        assert!(get(self.operations(id), "/metrics").await.text().contains(&gauge), "{gauge}");
+    }
+}
+
+/// Each write to the ledger takes 0.2 s, for as long as the result lives. None if the node cannot be traced.
+async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
+    const WRITES: &str = "pwrite64,pwritev,pwritev2,write,writev";
+    let mut command = Command::new("strace");
+    command.args(["-f", "-o", "/dev/null", "-p", &orderers.process(id).id().to_string(), "-P"]);
+    command.arg(orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-000000.seg")));
+    command.args(["-e", &format!("trace={WRITES}"), "-e", &format!("inject={WRITES}:delay_enter=200000")]);
+    let mut strace = Process::start("strace", &mut command, orderers.file("strace.log").as_ref()).ok()?;
+    let is_attached = async || strace.ensure_running().map(|()| strace.log().contains("attached"));
+    wait_until("strace is attached", is_attached).await.ok()?;
+    Some(strace)
+}
+
+const OTHER: &str = "other";

@@ -1,0 +1,160 @@
+//! Has every channel of this node judged ([`channel_life::serving`]), and puts the verdicts in force.
+//!
+//! A task does that several times a second, for Broadcast and Deliver. Whoever asks for a report gets a new verdict.
+//! Neither waits for a disk, so a disk that hangs is noticed too.
+
+mod evidence;
+mod info;
+mod reporting;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use channel_life::serving::{Group, Judge, Verdict};
+use fabric_proto::ChannelId;
+use frontend_shim::channels::{Channel, Outage};
+use mod_smart::GroupId;
+
+use self::evidence::Standing;
+use super::{Inner, Registrar};
+use crate::channels::participation::ChannelInfo;
+
+/// The judges of all channels. The lock is held from the first look at the evidence until the verdict is in force, so
+/// that no verdict replaces a newer one.
+#[derive(Debug)]
+pub(super) struct Judges {
+    epoch: Instant,
+    by_channel: Mutex<BTreeMap<ChannelId, Judge>>,
+}
+
+/// What this node does for one channel at this moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Service {
+    pub(crate) info: ChannelInfo,
+    pub(crate) verdict: Verdict,
+    /// See [`Judge::is_returning`].
+    pub(crate) is_returning: bool,
+}
+
+/// One look at some channels, which asks each of their groups once.
+struct Round<'a> {
+    inner: &'a Inner,
+    judges: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
+    groups: BTreeMap<GroupId, Option<Group>>,
+    now: Duration,
+}
+
+impl Judges {
+    pub(super) fn new() -> Self {
+        Self { epoch: Instant::now(), by_channel: Mutex::default() }
+    }
+
+    /// Notes the channels that the node has at its start.
+    pub(super) fn resume(&self, channels: Vec<ChannelId>) {
+        let now = self.epoch.elapsed();
+        self.lock().extend(channels.into_iter().map(|id| (id, Judge::resumed(now))));
+    }
+
+    /// A channel that is joined again starts with no history.
+    pub(super) fn forget(&self, id: &ChannelId) {
+        self.lock().remove(id);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Judge>> {
+        self.by_channel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Registrar {
+    /// What this node does for each of its channels, in the order of their names.
+    pub(crate) fn services(&self) -> Vec<Service> {
+        Round::new(&self.0).judge_all()
+    }
+}
+
+impl Inner {
+    pub(super) fn service(&self, id: &ChannelId) -> Option<Service> {
+        Round::new(self).judge(id)
+    }
+
+    /// Returns whether a channel is waiting.
+    fn judge_and_report(&self) -> bool {
+        let groups = self.hosting.list();
+        groups.iter().for_each(|hosted| self.report_to_members(hosted));
+        let mut round = Round::new(self);
+        let services = round.judge_all();
+        groups.iter().for_each(|hosted| round.report_to_frontends(hosted));
+        services.iter().any(|service| matches!(service.verdict, Verdict::Waiting(_)))
+    }
+}
+
+/// Judges all channels and reports to the others, for as long as there is the registrar.
+pub(super) async fn watch(registrar: Weak<Inner>) {
+    while let Some(inner) = registrar.upgrade() {
+        let began = Instant::now();
+        let is_waiting = inner.judge_and_report();
+        drop(inner);
+        // Clients of a channel that opens should not wait for the next look.
+        let pause = if is_waiting { (began.elapsed() * IDLE_SHARE).clamp(PAUSE_MIN, PAUSE) } else { PAUSE };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+impl<'a> Round<'a> {
+    fn new(inner: &'a Inner) -> Self {
+        let judges = inner.judges.lock();
+        Self { inner, judges, groups: BTreeMap::new(), now: inner.judges.epoch.elapsed() }
+    }
+
+    fn judge_all(&mut self) -> Vec<Service> {
+        let ids: Vec<ChannelId> = self.inner.entries().keys().cloned().collect();
+        ids.iter().filter_map(|id| self.judge(id)).collect()
+    }
+
+    fn judge(&mut self, id: &ChannelId) -> Option<Service> {
+        let (inner, now) = (self.inner, self.now);
+        let (standing, mut info) =
+            inner.entries().get(id).map(|entry| (Standing::of(entry), entry.info(id, inner.hosting.collects())))?;
+        let evidence = inner.evidence(&standing, info.height, &mut self.groups);
+        let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
+        let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
+        log(id, &before, &verdict);
+        if let Standing::Consenter { channel, .. } = &standing {
+            enforce(&channel.served, judge, now);
+        }
+        info.status = info::status(&verdict, &evidence);
+        Some(Service { info, verdict, is_returning: judge.is_returning(now) })
+    }
+}
+
+fn enforce(channel: &Channel, judge: &Judge, now: Duration) {
+    channel.set_verdict(judge.verdict());
+    let stalled_for = judge.keeps_readers_waiting_for(now);
+    let is_stalled = stalled_for.is_some_and(|time| channel.election_timeout().is_some_and(|most| time >= most));
+    channel.set_outage(Outage::Stalled, is_stalled);
+}
+
+/// Waiting is no news at a start or a join.
+fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
+    if (before.state(), before.reason()) == (now.state(), now.reason()) {
+        return;
+    }
+    let reason = now.reason().map(channel_life::serving::Reason::label);
+    match now {
+        Verdict::Stuck(_) => tracing::error!(channel = %id, reason, "the channel is stuck at this node: {now}"),
+        Verdict::Waiting(_) if before.takes_envelopes() => {
+            tracing::warn!(channel = %id, reason, "this node does not serve the channel: {now}");
+        }
+        Verdict::Waiting(_) => tracing::info!(channel = %id, reason, "this node does not serve the channel: {now}"),
+        Verdict::Serving => tracing::info!(channel = %id, "this node serves the channel"),
+        Verdict::Moving | Verdict::Following => {}
+    }
+}
+
+/// The time between two looks at all channels.
+const PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_MIN: Duration = Duration::from_millis(40);
+
+/// A shorter pause is at least so many times as long as the look before it.
+const IDLE_SHARE: u32 = 50;

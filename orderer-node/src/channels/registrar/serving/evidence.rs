@@ -1,0 +1,147 @@
+//! Collects what the verdict on a channel rests on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Role};
+use frontend_shim::channels::{Channel, ChannelState, Outage};
+use mod_smart::{GroupId, ReplicaId};
+
+use crate::channels::registrar::{Entry, Following, HostedGroup, Inner};
+use crate::execution::joined::JoinedChannel;
+
+/// An entry, as it can be looked at without the lock of all entries.
+pub(super) enum Standing {
+    Consenter { group: GroupId, channel: Arc<JoinedChannel>, awaits_takeover: bool },
+    Follower(Following),
+    Other(Role<'static>),
+}
+
+impl Standing {
+    pub(super) fn of(entry: &Entry) -> Self {
+        match entry {
+            Entry::Consenter { group, channel, awaits_takeover, .. } => {
+                Self::Consenter { group: *group, channel: Arc::clone(channel), awaits_takeover: *awaits_takeover }
+            }
+            Entry::Follower { following, .. } => Self::Follower(following.clone()),
+            Entry::Changing { .. } => Self::Other(Role::Changing),
+            Entry::Failed { why, .. } => Self::Other(Role::Failed(why.clone())),
+            Entry::Removing => Self::Other(Role::Removing),
+        }
+    }
+}
+
+impl Inner {
+    /// `groups` keeps what was found out about groups for the next channel.
+    pub(super) fn evidence<'a>(
+        &self,
+        standing: &Standing,
+        height: u64,
+        groups: &'a mut BTreeMap<GroupId, Option<Group>>,
+    ) -> Evidence<'a> {
+        let role = match standing {
+            Standing::Consenter { group: id, channel, awaits_takeover } => {
+                let hosted = self.hosting.find(*id);
+                let group = groups.entry(*id).or_insert_with(|| hosted.as_deref().map(group_evidence)).as_ref();
+                if let Some((hosted, group)) = hosted.as_deref().zip(group) {
+                    learn_signers(&channel.served, hosted, group);
+                }
+                let evidence = self.consenter_evidence((*id, hosted.as_deref(), group), channel, *awaits_takeover);
+                Role::Consenter(Box::new(evidence))
+            }
+            Standing::Follower(following) => Role::Follower(self.follower_evidence(following, height)),
+            Standing::Other(role) => role.clone(),
+        };
+        Evidence { height, role }
+    }
+
+    fn consenter_evidence<'a>(
+        &self,
+        (group_id, hosted, group): (GroupId, Option<&HostedGroup>, Option<&'a Group>),
+        channel: &JoinedChannel,
+        awaits_takeover: bool,
+    ) -> Consenter<'a> {
+        let (served, collects) = (&channel.served, self.hosting.collects());
+        let (config, mut heights, is_opened) = (served.config(), served.heights(), *channel.open.borrow());
+        if !collects {
+            heights.certified = heights.stored;
+        }
+        let is_starved = heights.stored < heights.cut
+            && hosted.is_some_and(|hosted| {
+                hosted.group.catch_up.is_starved(served.id()) || hosted.group.sessions.view.n() == 1
+            });
+        let has_moved = channel.moved.borrow().is_some()
+            || hosted.is_some_and(|hosted| !hosted.group.sessions.group.is_of(&config));
+        // Links outlast a change of keys, and any channel of the group may name the new ones.
+        let is_cut_off = |group: &&Group| {
+            !has_moved && group.members.iter().any(|member| matches!(member.presence, Presence::Away(_)))
+        };
+        let us = group.filter(is_cut_off).and_then(|group| config.consenters().get(group.me.index()));
+        Consenter {
+            group_id,
+            group,
+            signers: served.signers(),
+            heights,
+            is_open: is_opened && (!collects || served.is_said_to_be_open()),
+            has_blocks_of_group: heights.stored > channel.opened_at.number + 1 && (is_opened || !awaits_takeover),
+            has_moved,
+            has_heartbeats: !served.has_outage(Outage::NoQuorum),
+            is_starved,
+            has_storage_failed: served.state() == ChannelState::Errored,
+            identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.identity_fault(&config)),
+            link_fault: us.and_then(|us| self.link_fault(us)),
+            token_fault: self.token_fault(),
+            room_fault: served.room().lack().map(|lack| lack.reason.clone()),
+            config,
+        }
+    }
+
+    fn follower_evidence(&self, following: &Following, height: u64) -> Follower {
+        let progress = &following.progress;
+        Follower {
+            is_member: following.is_member.load(Ordering::Relaxed),
+            is_fenced: progress.is_fenced,
+            is_onboarding: height <= following.join_number,
+            is_starved: progress.is_starved.load(Ordering::Relaxed),
+            sources: progress.sources(),
+            fault: self.follower_fault(following),
+        }
+    }
+
+    pub(super) fn token_fault(&self) -> Option<String> {
+        let token = self.keys.identity.key().token()?;
+        token.failure().map(|failure| format!("the token does not sign: {failure}"))
+    }
+}
+
+fn group_evidence(hosted: &HostedGroup) -> Group {
+    let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
+    let (reports, links) = (host.keyring.reports(), hosted.mesh.counters());
+    let presence = |replica: ReplicaId| match links.iter().find(|link| link.replica == replica.0) {
+        _ if replica == hosted.me => Presence::Reporting(reports.own()),
+        Some(link) if link.is_linked() => reports.presence(replica),
+        link => Presence::Away(link.and_then(|link| link.refused.clone())),
+    };
+    let members = host.view.replicas().zip(host.group.consenters());
+    let age = |since: Instant| since.elapsed();
+    let undelivered_for = status.progressed.map_or(Duration::MAX, age);
+    Group {
+        view: host.view.clone(),
+        me: hosted.me,
+        members: members.map(|(replica, consenter)| Member { id: consenter.id, presence: presence(replica) }).collect(),
+        is_transferring: status.is_transferring,
+        delivered: status.delivered,
+        executed: reports.executed(status.delivered),
+        standstill: status.pending_since.map(age).unwrap_or_default().min(undelivered_for),
+    }
+}
+
+fn learn_signers(channel: &Channel, hosted: &HostedGroup, group: &Group) {
+    for (consenter, member) in hosted.group.sessions.group.consenters().iter().zip(&group.members) {
+        if let Presence::Reporting(report) = &member.presence {
+            channel.note_reported_signer(consenter, &report.signer);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The state of a channel as its administrator sees it (docs/fabric-contract.md#participation-api).
+
+use std::sync::atomic::Ordering;
+
+use block_store::ledger::Ledger;
+use channel_life::serving::{Evidence, Reason, Role, Verdict};
+use fabric_proto::ChannelId;
+
+use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::channels::registrar::Entry;
+
+impl Entry {
+    /// May clients take this node for an orderer of the channel? Nobody is sent to a plain follower.
+    pub(in crate::channels::registrar) fn is_expected(&self) -> bool {
+        match self {
+            Self::Consenter { .. } | Self::Failed { .. } => true,
+            Self::Changing { relation, .. } => *relation == ConsensusRelation::Consenter,
+            Self::Follower { following, .. } => {
+                following.is_member.load(Ordering::Relaxed)
+                    || following.seat.load().as_ref().is_some_and(|seat| seat.is_certain())
+            }
+            Self::Removing => false,
+        }
+    }
+
+    /// Its relation and height, before it is judged. `collects` says whether this node serves clients and so collects
+    /// certificates. If it does, only certified blocks count towards the height.
+    pub(in crate::channels::registrar) fn info(&self, id: &ChannelId, collects: bool) -> ChannelInfo {
+        let height = |ledger: &Ledger| if collects { ledger.certified_height() } else { ledger.height() };
+        let (relation, height) = match self {
+            Self::Consenter { channel, .. } => (ConsensusRelation::Consenter, height(&channel.ledger)),
+            Self::Follower { following, .. } => (following.relation, height(&following.ledger)),
+            Self::Changing { relation, height } | Self::Failed { relation, height, .. } => (*relation, *height),
+            Self::Removing => (ConsensusRelation::Other, 0),
+        };
+        ChannelInfo { id: id.clone(), relation, status: ChannelStatus::Inactive, height }
+    }
+}
+
+/// A verdict in Fabric's words. Scripts written for Fabric expect `active` of a new channel that waits for the other
+/// joins, and of a follower that has its join block.
+pub(super) fn status(verdict: &Verdict, evidence: &Evidence<'_>) -> ChannelStatus {
+    let is_new = matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1);
+    match verdict {
+        Verdict::Serving | Verdict::Following => ChannelStatus::Active,
+        Verdict::Moving => ChannelStatus::Onboarding,
+        Verdict::Stuck(_) => ChannelStatus::Failed,
+        Verdict::Waiting(obstacle) => match obstacle.reason {
+            Reason::Removing => ChannelStatus::Inactive,
+            Reason::Pulling | Reason::NoSource => ChannelStatus::Active,
+            _ if is_new => ChannelStatus::Active,
+            _ => ChannelStatus::Onboarding,
+        },
+    }
+}

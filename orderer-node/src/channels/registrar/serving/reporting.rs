@@ -1,0 +1,46 @@
+//! Tells the other members and the standalone frontends which work this node can do.
+
+use channel_life::report::{FrontendReport, MemberReport};
+use frontend_shim::channels::{ChannelState, Outage};
+
+use super::Round;
+use crate::channels::registrar::{HostedGroup, Inner};
+use crate::execution::joined::JoinedChannel;
+
+impl Inner {
+    /// It depends on no verdict, or members would wait for each other. A channel that has moved stays in it, for the
+    /// members that have not seen the move yet.
+    pub(super) fn report_to_members(&self, hosted: &HostedGroup) {
+        let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
+        let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
+        let channels = joined.iter().filter(|(_, channel)| can_sign && would_sign(channel));
+        host.keyring.reports().set_own(MemberReport {
+            votes: !status.is_silent,
+            delivered: status.delivered,
+            signer: self.keys.identity.serialised().clone(),
+            channels: channels.map(|(id, _)| id.clone()).collect(),
+        });
+    }
+}
+
+impl Round<'_> {
+    pub(super) fn report_to_frontends(&self, hosted: &HostedGroup) {
+        let host = &hosted.group.sessions;
+        let joined = host.channels.list();
+        let unserved = joined.iter().filter(|(id, channel)| {
+            let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
+            is_here && self.judges.get(*id).is_some_and(|judge| judge.warns_frontends(self.now))
+        });
+        host.keyring.reports().set_for_frontends(FrontendReport {
+            signer: self.inner.keys.identity.serialised().clone(),
+            unserved: unserved.map(|(id, _)| id.clone()).collect(),
+        });
+    }
+}
+
+fn would_sign(channel: &JoinedChannel) -> bool {
+    let (served, heights) = (&channel.served, channel.served.heights());
+    heights.stored >= heights.taken_up
+        && !served.has_outage(Outage::RejectedIdentity)
+        && served.state() != ChannelState::Errored
+}

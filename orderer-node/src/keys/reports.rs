@@ -1,0 +1,124 @@
+//! The [reports](channel_life::report) that the members of a group have sent, and those of this node.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use channel_life::report::{FrontendReport, MemberReport};
+use channel_life::serving::Presence;
+use mod_smart::codec::CodecError;
+use mod_smart::{InstanceId, ReplicaId};
+use replica_host::net::framing::encode_frame;
+use tokio::sync::watch;
+
+/// The reports of one group at this node.
+#[derive(Debug)]
+pub(crate) struct Reports {
+    /// Until the first judgement it says that this node does nothing.
+    own: watch::Sender<Arc<MemberReport>>,
+    /// Grows when the others must have the own report at once.
+    news: watch::Sender<u64>,
+    for_frontends: watch::Sender<Arc<FrontendReport>>,
+    heard: Mutex<BTreeMap<ReplicaId, Heard>>,
+    /// The last instance executed; `u64::MAX` while the state is as it was restored.
+    executed: AtomicU64,
+}
+
+/// What has come over the present link of a member.
+#[derive(Debug)]
+enum Heard {
+    NothingSince(Instant),
+    /// A report would have come first.
+    OtherNotices,
+    Report(Arc<MemberReport>),
+}
+
+impl Reports {
+    pub(super) fn new() -> Self {
+        Self {
+            own: watch::Sender::default(),
+            news: watch::Sender::default(),
+            for_frontends: watch::Sender::default(),
+            heard: Mutex::default(),
+            executed: AtomicU64::new(u64::MAX),
+        }
+    }
+
+    pub(crate) fn own(&self) -> Arc<MemberReport> {
+        Arc::clone(&self.own.borrow())
+    }
+
+    /// The delivered instance changes all the time, so a report that differs only in it waits for the next ping.
+    pub(crate) fn set_own(&self, report: MemberReport) {
+        let report = Arc::new(report);
+        let before = self.own.send_replace(Arc::clone(&report));
+        if (before.votes, &before.signer, &before.channels) != (report.votes, &report.signer, &report.channels) {
+            self.news.send_modify(|news| *news += 1);
+        }
+    }
+
+    pub(crate) fn set_for_frontends(&self, report: FrontendReport) {
+        self.for_frontends.send_if_modified(|known| {
+            let is_news = **known != report;
+            if is_news {
+                *known = Arc::new(report);
+            }
+            is_news
+        });
+    }
+
+    pub(crate) fn watch_for_frontends(&self) -> watch::Receiver<Arc<FrontendReport>> {
+        self.for_frontends.subscribe()
+    }
+
+    /// What is known of a member that is linked.
+    pub(crate) fn presence(&self, member: ReplicaId) -> Presence {
+        match self.heard().get(&member) {
+            Some(Heard::Report(report)) => Presence::Reporting(Arc::clone(report)),
+            Some(Heard::OtherNotices) => Presence::Linked,
+            Some(Heard::NothingSince(since)) if since.elapsed() > FIRST_NOTICE_WITHIN => Presence::Linked,
+            Some(Heard::NothingSince(_)) | None => Presence::Away(None),
+        }
+    }
+
+    /// None after a restore, which brings the state to where the replica is.
+    pub(crate) fn note_executed(&self, instance: Option<InstanceId>) {
+        self.executed.store(instance.map_or(u64::MAX, |instance| instance.0), Ordering::Relaxed);
+    }
+
+    /// The last instance executed, of those that the replica has delivered.
+    pub(crate) fn executed(&self, delivered: InstanceId) -> InstanceId {
+        InstanceId(self.executed.load(Ordering::Relaxed)).min(delivered)
+    }
+
+    pub(super) fn frame(&self) -> Bytes {
+        encode_frame(MemberReport::KIND, &[&self.own().encode()])
+    }
+
+    pub(super) fn news(&self) -> watch::Receiver<u64> {
+        self.news.subscribe()
+    }
+
+    pub(super) fn on_link(&self, member: ReplicaId) {
+        self.heard().insert(member, Heard::NothingSince(Instant::now()));
+    }
+
+    pub(super) fn on_notice(&self, member: ReplicaId, kind: u8, payload: &Bytes) -> Result<(), CodecError> {
+        if kind == MemberReport::KIND {
+            let report = Arc::new(MemberReport::decode(payload.clone())?);
+            self.heard().insert(member, Heard::Report(report));
+        } else if let Some(heard @ Heard::NothingSince(_)) = self.heard().get_mut(&member) {
+            *heard = Heard::OtherNotices;
+        }
+        Ok(())
+    }
+
+    fn heard(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Heard>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A member that has sent no notice by then runs the first release.
+const FIRST_NOTICE_WITHIN: Duration = Duration::from_secs(1);

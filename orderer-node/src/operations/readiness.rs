@@ -1,0 +1,171 @@
+//! The answers of `/readyz` (docs/monitoring.md#readiness).
+//!
+//! They are views of the verdicts on the node's channels. A load balancer asks whether the node is of any use to
+//! clients, so one stuck channel does not fail that question. An operator who is about to stop the next node asks for
+//! all channels.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use frontend_shim::process::status::TokenReport;
+use serde::{Deserialize, Serialize};
+
+use super::Snapshot;
+use super::health::short;
+use super::status::{GroupReport, OrderingReport, ServiceReport};
+use crate::channels::participation::{ChannelStatus, ConsensusRelation};
+
+/// The readiness of one part of the node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Component {
+    /// Which part: `disk`, `token ...`, `group ...` or `channel ...`.
+    pub component: String,
+    /// Is it ready?
+    pub ready: bool,
+    /// Why it is not ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<String>,
+}
+
+/// What `/readyz` is asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    /// May clients be sent here?
+    Any,
+    /// Does the node do its work in all its channels?
+    All,
+    /// Does it in these?
+    Channels(BTreeSet<String>),
+}
+
+impl Component {
+    fn new(component: String, reasons: Vec<String>) -> Self {
+        Self { component, ready: reasons.is_empty(), reasons }
+    }
+}
+
+impl Question {
+    /// Other parameters are ignored. The name of a channel has nothing to escape.
+    pub(super) fn of(query: &str) -> Self {
+        let pairs = || query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let named: BTreeSet<String> =
+            pairs().filter(|(key, _)| *key == "channel").map(|(_, name)| name.to_owned()).collect();
+        match pairs().any(|(key, value)| key == "all" && !matches!(value, "false" | "0")) {
+            true => Self::All,
+            false if named.is_empty() => Self::Any,
+            false => Self::Channels(named),
+        }
+    }
+
+    /// The answer, and the parts that it rests on.
+    pub(super) fn answer(&self, snapshot: &Snapshot) -> (bool, Vec<Component>) {
+        let are_ready = |parts: &[Component]| parts.iter().all(|part| part.ready);
+        let mut parts = readiness(snapshot);
+        let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
+        match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
+            (Self::Any, Some(services)) => return (are_ready(&machine(snapshot)) && is_of_use(&services), parts),
+            // A node that has lost its disk has no channel that could be unready.
+            (Self::All, _) if snapshot.channels.is_empty() => {
+                parts.push(not_joined("channels".to_owned(), "no channel is joined"));
+            }
+            (Self::Any | Self::All, _) => {}
+            (Self::Channels(names), _) => {
+                let part = |name: String| {
+                    let found = parts.iter().find(|part| part.component == name).cloned();
+                    found.unwrap_or_else(|| not_joined(name, "it is not joined here"))
+                };
+                let channels = names.iter().map(|name| part(format!("channel {name}")));
+                parts = machine(snapshot).into_iter().chain(channels).collect();
+            }
+        }
+        (are_ready(&parts), parts)
+    }
+}
+
+/// The readiness of each part of the node, with reasons.
+#[must_use]
+pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
+    let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
+    let services: BTreeMap<&str, &ServiceReport> = services.iter().map(|it| (it.channel.as_str(), it)).collect();
+    let groups = snapshot.node.groups.iter().map(|group| {
+        let serves = |name: &String| services.get(name.as_str()).is_some_and(|service| service.is_serving());
+        let reasons = if group.ordering.channels.iter().any(serves) { Vec::new() } else { group_reasons(group) };
+        Component::new(format!("group {}", short(&group.ordering.group)), reasons)
+    });
+    let joined = snapshot.channels.iter().map(|channel| channel.id.as_str());
+    let names: BTreeSet<&str> =
+        joined.chain(snapshot.node.client_side.channels.iter().map(|it| it.id.as_str())).collect();
+    let channels = names.into_iter().map(|name| {
+        let reason = services.get(name).map_or_else(|| unjudged(snapshot, name), |service| service.explanation());
+        Component::new(format!("channel {name}"), Vec::from_iter(reason))
+    });
+    machine(snapshot).into_iter().chain(groups).chain(channels).collect()
+}
+
+/// A node that is still returning is kept from clients, so that a rolling restart waits for it.
+fn is_of_use(services: &[ServiceReport]) -> bool {
+    let has_work =
+        services.iter().any(ServiceReport::takes_envelopes) || services.iter().all(ServiceReport::is_of_plain_follower);
+    has_work && !services.iter().any(|service| service.is_returning)
+}
+
+/// What all channels need.
+fn machine(snapshot: &Snapshot) -> Vec<Component> {
+    let least = snapshot.disk_free_min_bytes;
+    let disks = [(snapshot.disk, ""), (snapshot.journal_disk, " for the journals")];
+    let free = disks.into_iter().filter_map(|(disk, what)| Some((disk?.free_bytes, what)));
+    let few = free.filter(|(free, _)| *free < least);
+    let reasons = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}")).collect();
+    let token = TokenReport::find_in(&snapshot.node.client_side)
+        .map(|token| Component::new(format!("token {}", token.label), token.failure.into_iter().collect()));
+    [Component::new("disk".to_owned(), reasons)].into_iter().chain(token).collect()
+}
+
+/// The state of the replica of a group that serves no channel.
+fn group_reasons(group: &GroupReport) -> Vec<String> {
+    let ordering = &group.ordering;
+    let mut reasons = Vec::new();
+    if !ordering.has_quorum {
+        let linked = group.mesh.iter().filter(|peer| peer.is_linked()).count();
+        reasons.push(format!("no quorum: linked with {linked} of {} other nodes", ordering.replicas.saturating_sub(1)));
+        let refusals = group.mesh.iter().filter_map(|peer| Some((&peer.address, peer.refused.as_ref()?)));
+        reasons.extend(refusals.map(|(address, why)| format!("the node at {address} refuses the link: {why}")));
+    }
+    if ordering.is_silent {
+        reasons.push("it does not vote yet: it is new to the group, or has no journal of it".to_owned());
+    }
+    if ordering.is_transferring {
+        reasons.push("it is taking over the state of the others".to_owned());
+    }
+    if !ordering.is_synced {
+        reasons.push(format!("regency {} has not begun", ordering.regency));
+    }
+    reasons.extend(standstill(ordering));
+    reasons.extend(group.catch_up.channels.iter().map(|missing| {
+        format!("blocks {} to {} of channel {} are being fetched", missing.from, missing.to, missing.channel)
+    }));
+    reasons
+}
+
+/// A group without requests is idle and well.
+fn standstill(ordering: &OrderingReport) -> Option<String> {
+    let still_ms = ordering.pending_age_ms?.min(ordering.progress_age_ms.unwrap_or(u64::MAX));
+    let is_overdue = u128::from(still_ms) > channel_life::serving::OVERDUE.as_millis();
+    is_overdue.then(|| format!("nothing was ordered for {} s while requests wait", still_ms / 1000))
+}
+
+/// What is wrong with a channel in a snapshot that another program has made, which has no verdicts.
+fn unjudged(snapshot: &Snapshot, name: &str) -> Option<String> {
+    let info = snapshot.channels.iter().find(|channel| channel.id.as_str() == name);
+    let served = snapshot.node.client_side.channels.iter().find(|channel| channel.id == name);
+    let is_ordered_here = info.is_none_or(|info| info.relation == ConsensusRelation::Consenter);
+    let why = match (info.map(|info| info.status), served.map(|channel| channel.state.as_str())) {
+        (Some(ChannelStatus::Onboarding), _) => Some("the blocks up to the one it was joined with are being fetched"),
+        (Some(ChannelStatus::Failed), _) => Some("the last operation on it failed"),
+        (Some(ChannelStatus::Inactive), _) => Some("it is not active"),
+        (_, Some("opening")) if is_ordered_here => Some("it is not open: too few of its consenters have joined it"),
+        (_, Some("errored")) => Some("its blocks can no longer be stored or collected"),
+        (_, Some("closed")) => Some("it is closed"),
+        _ => None,
+    };
+    info.and_then(|info| snapshot.failures.get(&info.id)).cloned().or_else(|| why.map(str::to_owned))
+}
