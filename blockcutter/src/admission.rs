@@ -4,7 +4,8 @@
 //! sends a body that fails it, and no correct replica forwards one. [`validate`] also verifies that the channel's
 //! configuration permits the content, under the config sequence that the body names. A replica does not store a body
 //! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
-//! validated when it is executed, because an acknowledgement cannot be withdrawn.
+//! validated when it is executed, because an acknowledgement cannot be withdrawn. A command that is too costly to read
+//! passes too, and is skipped when it is executed: see `cost.rs`.
 //!
 //! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
 //! even if another node admitted it.
@@ -25,6 +26,7 @@ use mod_smart::Client;
 
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
+use crate::cost;
 #[allow(deprecated)]
 pub use crate::deprecated::judge;
 use crate::level::{Level, Members};
@@ -48,7 +50,7 @@ pub enum Verification {
 /// # Errors
 /// The first defect of the body.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(body, origin, None, Marks::Any).map(|_| ())
+    read(body, origin, None, (Marks::Any, Level::FIRST)).map(|_| ())
 }
 
 /// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
@@ -92,7 +94,7 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<(), Objection> {
-        let mut parts = read(body, origin, members, self.marks)?;
+        let mut parts = read(body, origin, members, (self.marks, self.level))?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
         validate_parts(parts, (&self.configurations, self.level), verification)
@@ -116,7 +118,7 @@ pub fn validate(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    validate_parts(read(body, origin, None, Marks::Any)?, (configurations, Level::FIRST), verification)
+    validate_parts(read(body, origin, None, (Marks::Any, Level::FIRST))?, (configurations, Level::FIRST), verification)
 }
 
 fn validate_parts(
@@ -132,6 +134,7 @@ fn validate_parts(
         }
         let permitted = match &what {
             Ordered::Envelopes(envelopes) => first_not_permitted(config, envelopes, verification),
+            Ordered::Config(envelope) if cost::check_transaction(level, config, envelope).is_err() => None,
             Ordered::Config(envelope) => match config_transaction::verify(config, envelope) {
                 Ok(next) => (!level.allows(config, &next)).then_some((0, EnvelopeReject::FirstMark)),
                 Err(reject) => Some((0, reject.into())),
@@ -306,16 +309,21 @@ enum Ordered {
 /// A command's channel, config sequence and content.
 type Part = (ChannelId, u64, Ordered);
 
-fn read(body: &Bytes, origin: Client, members: Option<&Members>, marks: Marks) -> Result<Vec<Part>, CommandReject> {
+fn read(
+    body: &Bytes,
+    origin: Client,
+    members: Option<&Members>,
+    rules: (Marks, Level),
+) -> Result<Vec<Part>, CommandReject> {
     let commands = command::decode(body.clone())?;
-    commands.into_iter().filter_map(|command| read_command(command, origin, members, marks).transpose()).collect()
+    commands.into_iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
 }
 
 fn read_command(
     command: Command,
     origin: Client,
     members: Option<&Members>,
-    marks: Marks,
+    (marks, level): (Marks, Level),
 ) -> Result<Option<Part>, CommandReject> {
     match (command, origin) {
         (Command::Envelopes { channel, sequence, envelopes }, _) => {
@@ -331,6 +339,11 @@ fn read_command(
         (Command::RaiseLevel { level, consents }, Client::Replica(_)) => {
             let is_agreed = members.is_some_and(|members| members.all_consent(level, &consents));
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
+        }
+        (Command::OpenChannel { genesis: block, .. } | Command::TakeUpChannel { config_block: block, .. }, _)
+            if cost::check_block(level, &block).is_err() =>
+        {
+            Ok(None)
         }
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => ConfigBlock::genesis(&channel, genesis)
             .and_then(|block| marks.admit(&block.config))

@@ -23,6 +23,7 @@ use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
+use crate::cost;
 use crate::cutter::{Cuts, Cutter};
 use crate::level::Level;
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
@@ -231,6 +232,8 @@ impl Chain {
         if sequence != current {
             return Err(SkipReason::OtherSequence { current, found: sequence });
         }
+        cost::check_transaction(level, &self.config, envelope)
+            .map_err(|why| EnvelopeReject::from(ConfigTransactionReject::Orderable(why.into())))?;
         let config = self.next_config(envelope)?;
         if !level.allows(&self.config, &config) {
             return Err(EnvelopeReject::FirstMark.into());

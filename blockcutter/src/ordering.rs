@@ -19,6 +19,8 @@ use mod_smart::{Client, InstanceId, ReplicaId, View};
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
 use crate::chain::{Chain, OpenCut};
 use crate::command::{self, Command};
+use crate::config_block::ConfigBlockReject;
+use crate::cost;
 use crate::level::Level;
 use crate::limits::CHANNELS_MAX;
 use crate::opening::{Marks, Opening, Way};
@@ -322,6 +324,8 @@ impl Ordering {
         if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
+        let (Way::Genesis(block) | Way::AtTip { config_block: block, .. }) = &way;
+        cost::check_block(self.level, block).map_err(ConfigBlockReject::from)?;
         let opening = way.read(channel)?;
         self.marks.admit(opening.config())?;
         if let Some(stretch) = self.stretch(channel) {

@@ -5,6 +5,7 @@ mod admission;
 mod ahead;
 mod configuration;
 mod corpus;
+mod cost;
 mod group_marks;
 mod guard;
 mod hand_over;

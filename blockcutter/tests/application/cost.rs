@@ -1,0 +1,61 @@
+//! From level 5 on, a configuration that is too costly to read is skipped. Lower levels judge it as earlier releases do.
+
+use blockcutter::{Command, Level, Ordering, Output, Verification, command};
+use bytes::Bytes;
+use fabric_channel::authoring::UpdateDraft;
+use fabric_channel::config_tree::Value;
+use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, hashed_bytes};
+use fabric_proto::Envelope;
+
+use crate::world::{Genesis, bftch, block_of, blocks, next_config, opened, order, replica, skips, view, wrap};
+
+#[test]
+fn a_costly_update_is_executed_at_level_4_and_skipped_unread_at_level_5() {
+    for level in [Level::GROUP_MARKS, Level::GUARDED] {
+        let mut ordering = raised(opened(&Genesis::free().block()), level);
+        let current = ordering.chain(&bftch()).unwrap().config().clone();
+        let config = |envelope| Command::Config { channel: bftch(), sequence: 0, envelope };
+        let out = vote_and_order(&mut ordering, level, config(costly(&current)));
+        assert_eq!(blocks(&out).len(), usize::from(level < Level::GUARDED));
+        if level == Level::GUARDED {
+            assert_eq!(blocks(&order(&mut ordering, replica(0), config(next_config(&current, 7)))).len(), 1);
+        }
+    }
+}
+
+#[test]
+fn a_costly_genesis_block_opens_its_channel_at_level_4_and_is_skipped_unread_at_level_5() {
+    let current = opened(&Genesis::free().block()).chain(&bftch()).unwrap().config().clone();
+    let genesis = block_of(0, Bytes::new(), vec![costly(&current)]);
+    for level in [Level::GROUP_MARKS, Level::GUARDED] {
+        let mut ordering = raised(Ordering::new(view(1)), level);
+        vote_and_order(&mut ordering, level, Command::OpenChannel { channel: bftch(), genesis: genesis.clone() });
+        assert_eq!(ordering.chain(&bftch()).is_some(), level < Level::GUARDED);
+    }
+}
+
+fn raised(mut ordering: Ordering, level: Level) -> Ordering {
+    order(&mut ordering, replica(0), Command::RaiseLevel { level, consents: Vec::new() });
+    ordering
+}
+
+/// Members vote for the command on both levels, so that a rise finds them in agreement.
+fn vote_and_order(ordering: &mut Ordering, level: Level, command: Command) -> Vec<Output> {
+    let (body, before) = (command::encode(std::slice::from_ref(&command)), hashed_bytes());
+    assert_eq!(ordering.rules().validate(&body, replica(0), None, Verification::Full), Ok(()));
+    let out = order(ordering, replica(0), command);
+    assert_eq!(hashed_bytes() == before, level == Level::GUARDED, "reading it hashes its certificates");
+    if level == Level::GUARDED {
+        assert!(skips(&out)[0].to_string().contains("remove empty or repeated entries"), "{:?}", skips(&out));
+    }
+    out
+}
+
+/// The CONFIG envelope after which an unused value of the channel lists 15,000 empty consenters.
+fn costly(current: &ChannelConfig) -> Bytes {
+    let mut tree = current.bundle().tree().clone();
+    let unused = Value { value: [0x0a, 0].repeat(15_000).into(), mod_policy: "Admins".to_owned(), ..Value::default() };
+    tree.root.as_mut().unwrap().values.insert("Orderers".to_owned(), unused);
+    let update = Envelope::decode(UpdateDraft::new(current.bundle(), &tree).unwrap().envelope()).unwrap();
+    wrap(&ConfigChange::evaluate(current.bundle(), &update, ExpiryCheck::Skip).unwrap())
+}
