@@ -1,9 +1,10 @@
 //! Sets single changed bits of a journal back, for a replica that has nobody to repair it.
 //!
 //! A member of a larger group does not need this, and would risk a vote on the small chance that wider damage looks like
-//! [one bit](flipped_bit).
+//! [one bit](flipped_bit). That chance grows with the record, so large ones are left alone. So is a record that may be a
+//! torn write, which a crash leaves far more often than a disk changes a bit.
 
-use super::frame::{HEAD_BYTES, Stamp};
+use super::frame::{HEAD_BYTES, Head, Stamp};
 use super::segment::{self, SEGMENT_HEAD_BYTES};
 use super::start::START_NAME;
 use crate::disk::{Disk, DiskError, flipped_bit};
@@ -11,14 +12,21 @@ use crate::disk::{Disk, DiskError, flipped_bit};
 /// Corrects the journal on this disk, which is not open. Returns where the bits were.
 pub(crate) fn set_bits_back(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
     let mut names: Vec<String> = segment::numbers(disk)?.into_iter().map(segment::name).collect();
+    let last = names.last().cloned();
     names.extend(disk.list()?.into_iter().filter(|name| name == START_NAME));
     let mut places = Vec::new();
     for name in names {
         let file = disk.open(&name)?;
         let mut bytes = vec![0; file.len()? as usize];
         file.read_at(0, &mut bytes)?;
-        let corrected =
-            if name == START_NAME { correct_head(&mut bytes).into_iter().collect() } else { correct(&mut bytes) };
+        let corrected = match name == START_NAME {
+            true => correct_head(&mut bytes).into_iter().collect(),
+            false => {
+                let (mut corrected, synced) = correct(&mut bytes);
+                corrected.retain(|at| *at < synced || Some(&name) != last.as_ref());
+                corrected
+            }
+        };
         for at in corrected {
             file.write_at(at as u64, &bytes[at..=at])?;
             file.sync()?;
@@ -28,19 +36,21 @@ pub(crate) fn set_bits_back(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
     Ok(places)
 }
 
-/// Corrects a segment up to its first wider damage, and returns the offsets of the bytes.
-fn correct(bytes: &mut [u8]) -> Vec<usize> {
-    let Some(head) = bytes.first_chunk_mut::<SEGMENT_HEAD_BYTES>() else { return Vec::new() };
+/// Corrects a segment up to its first wider damage. Returns the offsets of the bytes, and how much of the segment its
+/// frames prove to have been durable.
+fn correct(bytes: &mut [u8]) -> (Vec<usize>, usize) {
+    let Some(head) = bytes.first_chunk_mut::<SEGMENT_HEAD_BYTES>() else { return (Vec::new(), 0) };
     let mut corrected = Vec::from_iter(correct_head(head));
-    let (stamp, mut offset) = (segment::stamp_of(head), SEGMENT_HEAD_BYTES);
+    let (stamp, mut offset, mut synced) = (segment::stamp_of(head), SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES);
     loop {
         let frame = &mut bytes[offset..];
-        if let Some(len) = intact_len(stamp, offset, frame) {
-            offset += len;
+        if let Some(head) = intact(stamp, offset, frame) {
+            synced = synced.max(offset.min(head.synced as usize));
+            offset += HEAD_BYTES + head.length as usize;
             continue;
         }
-        let Some(room) = frame.len().checked_sub(HEAD_BYTES) else { return corrected };
-        let in_payload = stamp.head(frame, room as u64).ok().and_then(|head| {
+        let Some(room) = frame.len().checked_sub(HEAD_BYTES) else { return (corrected, synced) };
+        let in_payload = stamp.head(frame, room.min(PAYLOAD_BYTES_MAX) as u64).ok().and_then(|head| {
             let payload = HEAD_BYTES..HEAD_BYTES + head.length as usize;
             flipped_bit::explaining(
                 head.checksum ^ stamp.checksum(offset as u32, head, &frame[payload.clone()]),
@@ -48,17 +58,17 @@ fn correct(bytes: &mut [u8]) -> Vec<usize> {
             )
         });
         let suspects = in_payload.into_iter().chain(flipped_bit::all_of(HEAD_BYTES));
-        match flipped_bit::set_back(frame, suspects, |frame| intact_len(stamp, offset, frame).is_some()) {
+        match flipped_bit::set_back(frame, suspects, |frame| intact(stamp, offset, frame).is_some()) {
             Some(at) => corrected.push(offset + at),
-            None => return corrected,
+            None => return (corrected, synced),
         }
     }
 }
 
-fn intact_len(stamp: Stamp, offset: usize, frame: &[u8]) -> Option<usize> {
+fn intact(stamp: Stamp, offset: usize, frame: &[u8]) -> Option<Head> {
     let head = stamp.head(frame, frame.len().saturating_sub(HEAD_BYTES) as u64).ok()?;
     let len = HEAD_BYTES + head.length as usize;
-    stamp.is_intact(offset as u32, head, &frame[HEAD_BYTES..len]).then_some(len)
+    stamp.is_intact(offset as u32, head, &frame[HEAD_BYTES..len]).then_some(head)
 }
 
 /// Corrects a few bytes that end with their checksum.
@@ -69,3 +79,6 @@ fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     let suspects = flipped_bit::all_of(bytes.len().min(SEGMENT_HEAD_BYTES));
     if is_sound(bytes) { None } else { flipped_bit::set_back(bytes, suspects, is_sound) }
 }
+
+/// Wider damage to a payload of this size passes for one bit in one case out of 8,192.
+const PAYLOAD_BYTES_MAX: usize = 64 << 10;

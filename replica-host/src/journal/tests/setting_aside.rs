@@ -93,3 +93,14 @@ fn any_single_bit_is_set_back_and_two_are_left_alone() {
         disk.plant(&name, &whole);
     }
 }
+
+#[test]
+fn a_record_that_may_be_a_torn_write_is_not_corrected() {
+    let (disk, _journal) = written(10);
+    let name = segment::name(*segments(&disk).last().unwrap());
+    let mut changed = disk.content(&name).unwrap();
+    let last = changed.iter().rposition(|byte| *byte != 0).unwrap();
+    changed[last] ^= 1;
+    disk.plant(&name, &changed);
+    assert_eq!((set_bits_back(&disk).unwrap(), disk.content(&name)), (Vec::new(), Some(changed)));
+}
