@@ -73,6 +73,8 @@ struct Read {
     file: Option<Arc<dyn DiskFile>>,
     len: u64,
     salvage: Salvage,
+    /// The end of the last page that the disk cannot read.
+    unreadable_until: u64,
 }
 
 impl Opening<'_> {
@@ -156,7 +158,7 @@ impl Opening<'_> {
     /// Enters the last segment and returns its length, unless it is sound and can take further records.
     fn last(&mut self, number: u32) -> Result<Option<u64>, LedgerError> {
         let name = segment::segment_name(number);
-        let Read { file, mut len, mut salvage } = self.read(&name, number)?;
+        let Read { file, mut len, mut salvage, unreadable_until } = self.read(&name, number)?;
         let Some(file) = file else {
             self.disk.create(&name)?;
             return Ok(None);
@@ -164,9 +166,9 @@ impl Opening<'_> {
         if recovery::is_begun_only(&*file, len)? {
             return Ok(None);
         }
-        // Without the salt nothing shows where the durable part ends.
+        // Without the salt nothing shows where the durable part ends. Nor does a page that cannot be read.
         let torn = salvage.gaps.iter().map(|gap| gap.start).find(|start| *start >= salvage.synced);
-        if let Some(torn) = torn.filter(|_| salvage.head.is_ok()) {
+        if let Some(torn) = torn.filter(|torn| salvage.head.is_ok() && *torn >= unreadable_until) {
             tracing::warn!(file = name, offset = torn, "cut off the torn tail that a crash left in a ledger");
             file.truncate(torn)?;
             salvage.gaps.retain(|gap| gap.start < torn);
@@ -202,16 +204,16 @@ impl Opening<'_> {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
             file => Some(file?),
         };
-        let mut bytes = match &file {
-            Some(file) => salvage::load(&**file, file.len()?)?,
-            None => Vec::new(),
+        let (mut bytes, unreadable_until) = match &file {
+            Some(file) => salvage::load_and_tell(&**file, file.len()?)?,
+            None => (Vec::new(), 0),
         };
         let path = self.dir.join(name);
         let salvage = Salvage::of(&mut bytes, segment, &path)?;
         if let Some(file) = &file {
             self.flaws.set_back(&**file, &path, &salvage.corrected)?;
         }
-        Ok(Read { file, len: bytes.len() as u64, salvage })
+        Ok(Read { file, len: bytes.len() as u64, salvage, unreadable_until })
     }
 
     fn enter(&mut self, segment: u32, salvage: &Salvage) -> Result<(), LedgerError> {

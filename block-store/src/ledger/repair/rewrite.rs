@@ -13,7 +13,7 @@ use fabric_proto::common::BlockData;
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskFile};
 
-use super::{places, salvage};
+use super::{bit, places, salvage};
 use crate::ledger::base::certificate_of;
 use crate::ledger::segment::{self, BASE_SEGMENT, HEAD_BYTES, Head, Kind, Position, RECORD_OVERHEAD_BYTES, Record};
 use crate::ledger::summary::{self, Summary};
@@ -90,6 +90,31 @@ impl Ledger {
         Ok(())
     }
 
+    /// Sets single bits of these records back in `old`. One that is damaged otherwise, and that nobody has looked for a
+    /// replacement of, is noted as lost. The old file must stay then: the next read may succeed.
+    fn finds_more_damage(
+        &self,
+        segment: u32,
+        old: &mut [u8],
+        records: &[(Kind, u64, Position)],
+        given: &Replacements,
+    ) -> bool {
+        let mut damaged = Vec::new();
+        for (_, number, place) in records.iter().filter(|(_, number, _)| !given.contains_key(number)) {
+            let range = place.range();
+            let stored = old.get_mut(range.start as usize..range.end as usize).unwrap_or_default();
+            if segment::parse(stored).is_err() && bit::correct(stored).is_none() {
+                damaged.push((*number, range));
+            }
+        }
+        let mut flaws = self.flaws();
+        damaged.retain(|(number, _)| flaws.lost.insert(*number));
+        if let Some(flaw) = flaws.files.get_mut(&segment) {
+            flaw.gaps.extend(damaged.iter().map(|(_, range)| range.clone()));
+        }
+        !damaged.is_empty()
+    }
+
     fn rewrite(&self, segment: u32, gaps: &[Range<u64>], given: &Replacements) -> Result<(), LedgerError> {
         let mut state = self.state();
         let old = match state.files.file(segment) {
@@ -103,7 +128,10 @@ impl Ledger {
         drop(state);
         // What has replaced blocks behind the last intact one must be durable before their remains go.
         self.sync_files()?;
-        let old = old.map(|file| salvage::load(&*file, file.len()?)).transpose()?.unwrap_or_default();
+        let mut old = old.map(|file| salvage::load(&*file, file.len()?)).transpose()?.unwrap_or_default();
+        if self.finds_more_damage(segment, &mut old, &records, given) {
+            return Ok(());
+        }
         let head = Head::new(segment).map_err(|source| LedgerError::Io { path: dir.join(NEW), source })?;
         let written = write(&*disk, head, (&old, gaps), &records, given).inspect_err(|_| drop(disk.remove(NEW)))?;
 

@@ -50,17 +50,25 @@ struct Run {
 
 /// The first `len` bytes of a file, with zeros for what the disk cannot read.
 pub(super) fn load(file: &dyn DiskFile, len: u64) -> Result<Vec<u8>, LedgerError> {
-    let mut bytes = vec![0; len as usize];
+    load_and_tell(file, len).map(|(bytes, _)| bytes)
+}
+
+/// The same, and where the last page ends that the disk cannot read; 0 if there is none.
+pub(super) fn load_and_tell(file: &dyn DiskFile, len: u64) -> Result<(Vec<u8>, u64), LedgerError> {
+    let (mut bytes, mut unreadable_until) = (vec![0; len as usize], 0);
     if file.read_at(0, &mut bytes).is_ok() {
-        return Ok(bytes);
+        return Ok((bytes, 0));
     }
     for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks_mut(PAGE_BYTES)) {
         match file.read_at(offset, page).map_err(LedgerError::from) {
-            Err(error) if error.is_damage() => page.fill(0),
+            Err(error) if error.is_damage() => {
+                page.fill(0);
+                unreadable_until = offset + page.len() as u64;
+            }
             read => read?,
         }
     }
-    Ok(bytes)
+    Ok((bytes, unreadable_until))
 }
 
 impl Salvage {

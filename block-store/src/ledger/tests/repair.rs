@@ -287,3 +287,21 @@ fn blocks_that_an_earlier_release_has_set_aside_are_named_and_taken_back() {
     assert!(blocks(&ledger) == truth && ledger.certified_height() == HEIGHT);
     assert_eq!(ledger.only_set_aside().unwrap(), Some(None));
 }
+
+#[test]
+fn a_repair_discards_no_record_whose_damage_it_is_the_first_to_see() {
+    let (sound, ledger) = whole();
+    let truth = blocks(&ledger);
+    let is_with_next = |number: &u64| place(&ledger, *number).segment == place(&ledger, number + 1).segment;
+    let known = (10..HEIGHT - 1).find(is_with_next).unwrap();
+    let (first, second) = (place(&ledger, known), place(&ledger, known + 1));
+    let name = segment_name(second.segment);
+    for (mask, is_mended) in [(1, true), (0x11, false)] {
+        let (disk, ledger) = damaged(&sound, Finder::Start, |disk| destroy(disk, first));
+        flip(&disk, &name, second.range().end - 1, mask);
+        let before = disk.content(&name);
+        ledger.mend(&given(&truth, known..known + 1)).unwrap();
+        assert_eq!((ledger.lost().is_empty(), disk.content(&name) != before), (is_mended, is_mended));
+        must_heal(&disk, ledger, &truth);
+    }
+}
