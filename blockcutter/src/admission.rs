@@ -5,7 +5,7 @@
 //! configuration permits the content, under the config sequence that the body names. A replica does not store a body
 //! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
 //! validated when it is executed, because an acknowledgement cannot be withdrawn. A command that is too costly to read
-//! passes too, and is skipped when it is executed: see `cost.rs`.
+//! passes too, and is skipped when it is executed: see `level/cost.rs`.
 //!
 //! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
 //! even if another node admitted it.
@@ -26,10 +26,9 @@ use mod_smart::Client;
 
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
-use crate::cost;
 #[allow(deprecated)]
 pub use crate::deprecated::judge;
-use crate::level::{Level, Members};
+use crate::level::{Level, Members, cost};
 use crate::opening::{Marks, Opening};
 
 /// The configurations in force, by channel.

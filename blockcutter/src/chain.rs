@@ -23,9 +23,8 @@ use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
-use crate::cost;
 use crate::cutter::{Cuts, Cutter};
-use crate::level::Level;
+use crate::level::{Level, cost};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::{CutBlock, SkipReason};
 pub use crate::tip::Tip;

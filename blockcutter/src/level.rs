@@ -13,6 +13,8 @@
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
 //! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read | 6 |
 
+pub(crate) mod cost;
+
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, PublicKey, group_marks};
 use mod_smart::{GroupId, ReplicaId, View};

@@ -14,7 +14,6 @@ pub mod ahead;
 pub mod chain;
 pub mod command;
 pub mod config_block;
-mod cost;
 pub mod cutter;
 mod deprecated;
 pub mod level;
