@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not vote in group {{ $labels.group }}: it is new to the group, or has no journal of it"
       - alert: OrdererBehind
-        expr: min by (instance, channel) (ordering_channel_serving{reason=~"behind|fetching"}) == 0
+        expr: min by (instance, channel) (ordering_channel_serving{reason=~"behind|fetching|pulling"}) == 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -50,6 +50,7 @@ pub struct Judge {
     reason_since: Duration,
     /// Since when no envelope of any kind is taken.
     unserved_since: Option<Duration>,
+    warns_frontends: bool,
     verdict: Verdict,
 }
 
@@ -66,6 +67,7 @@ impl Judge {
             advanced_at: now,
             reason_since: now,
             unserved_since: Some(now),
+            warns_frontends: false,
             verdict: Verdict::starting(),
         }
     }
@@ -104,6 +106,9 @@ impl Judge {
             self.moving_since = None;
         }
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
+        let is_lasting =
+            now.saturating_sub(self.reason_since) >= BRIEF && self.verdict.reason() != Some(Reason::NotOpen);
+        self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
         self.is_returning &= !self.verdict.is_well();
         &self.verdict
     }
@@ -129,9 +134,8 @@ impl Judge {
     /// Are standalone frontends told that the node does not serve the channel? They hear of the end of an obstacle a
     /// little late, so one that may be about to end is kept from them. They learn of an opening in another way.
     #[must_use]
-    pub fn warns_frontends(&self, now: Duration) -> bool {
-        let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF;
-        self.unserved_since.is_some() && is_lasting && self.verdict.reason() != Some(Reason::NotOpen)
+    pub const fn warns_frontends(&self) -> bool {
+        self.warns_frontends
     }
 
     fn note_move(&mut self, now: Duration, role: &Role<'_>) {
@@ -159,7 +163,10 @@ impl Judge {
             Role::Consenter(consenter) => {
                 self.progress.get_or_insert_default().obstacle(now, now.saturating_sub(self.advanced_at), consenter)
             }
-            Role::Follower(follower) => of_follower(follower, self.height, self.verdict == Verdict::Following),
+            Role::Follower(follower) => {
+                let was_well = self.verdict == Verdict::Following;
+                of_follower(follower, self.height, was_well, now.saturating_sub(self.advanced_at))
+            }
             Role::Changing => Some(Reason::Moving.into()),
             Role::Failed(why) => Some(Obstacle::new(Reason::Failed, why)),
             Role::Removing => Some(Reason::Removing.into()),
@@ -175,20 +182,23 @@ impl Judge {
 }
 
 /// A follower is well once it has all that its sources had. Before that, a block to come may make it a consenter.
-fn of_follower(follower: &Follower, height: u64, was_well: bool) -> Option<Obstacle> {
+fn of_follower(follower: &Follower, height: u64, was_well: bool, quiet_for: Duration) -> Option<Obstacle> {
     if let Some(fault) = &follower.fault {
         return Some(Obstacle::new(Reason::Identity, fault));
     }
     if follower.is_member && follower.is_fenced {
         return Some(Reason::Fenced.into());
     }
+    let needs_blocks = follower.is_member || follower.is_onboarding;
     let reason = match follower.sources {
-        _ if follower.is_starved => Reason::BlocksUnavailable,
-        _ if follower.is_member || follower.is_onboarding => Reason::Onboarding,
-        _ if was_well => return None,
+        _ if needs_blocks && follower.is_starved => Reason::BlocksUnavailable,
+        _ if needs_blocks => Reason::Onboarding,
         Sources::Refuse => return None,
-        Sources::Have(newest) if height > newest => return None,
+        Sources::Have(newest) if height > newest || was_well && quiet_for <= OVERDUE => return None,
+        // On an idle channel no source has the next block either, so starving counts only below a known one.
+        Sources::Have(_) if follower.is_starved => Reason::BlocksUnavailable,
         Sources::Have(_) | Sources::Unasked => Reason::Pulling,
+        Sources::Silent if was_well => return None,
         Sources::Silent => Reason::NoSource,
     };
     Some(reason.into())

@@ -199,7 +199,7 @@ fn a_channel_that_cannot_come_back_is_stuck_and_not_waited_for() {
     (forgotten.heights.cut, forgotten.heights.taken_up) = (3, 0);
     for (mut world, reason) in [(rejoined, "blocks_unavailable"), (forgotten, "ledger_ahead")] {
         assert_eq!([world.after(0), world.after(15)], [format!("waiting {reason}"), format!("stuck {reason}")]);
-        assert!(!world.judge.is_returning(world.now) && world.judge.warns_frontends(world.now));
+        assert!(!world.judge.is_returning(world.now) && world.judge.warns_frontends());
     }
 }
 
@@ -240,6 +240,13 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     assert_eq!([behind(Sources::Unasked), behind(Sources::Have(10))], ["waiting pulling"; 2]);
     assert_eq!(behind(Sources::of(vec![9, u64::MAX, 9], 1)), "following");
     assert_eq!(behind(Sources::of(Vec::new(), 1)), "waiting no_source");
+    let starved =
+        |newest| verdict(Follower { is_starved: true, sources: Sources::Have(newest), ..Follower::default() });
+    assert_eq!(
+        [starved(9), starved(10)],
+        ["following", "waiting blocks_unavailable"],
+        "an idle channel starves nobody"
+    );
     let member = Follower { is_member: true, sources: Sources::Have(9), ..Follower::default() };
     assert_eq!(verdict(member.clone()), "waiting onboarding");
     assert_eq!(verdict(Follower { is_fenced: true, ..member }), "stuck fenced");

@@ -129,6 +129,7 @@ impl Subscriptions {
             let detail = format!("channel {} began with another block there than here", opened.channel);
             node.record.complain(Misbehaviour::WrongHeader, &detail);
         }
+        inbox.iter().for_each(|inbox| self.follow_reports(&state, inbox.channel()));
         self.open_if_enough(&state, &opened.channel);
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
@@ -161,7 +162,9 @@ impl Subscriptions {
                 channel.note_reported_signer(consenter, &report.signer);
             }
         }
-        let is_unserved = is_unserved(self.group.view(), reports(), channel.id());
+        // A node that has never had the channel open neither serves nor refuses it.
+        let has_it = |(replica, _): &(ReplicaId, _)| state.opened[replica.index()].contains_key(channel.id());
+        let is_unserved = is_unserved(self.group.view(), reports().filter(has_it), channel.id());
         if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
             tracing::warn!("channel {}: too few of its nodes serve it; envelopes are refused", channel.id());
         }

@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use anyhow::ensure;
 use bytes::Bytes;
-use integration::client::{Load, LoadPlan, Outcome, blocks, broadcast, one_chain};
+use fabric_proto::common::Status;
+use integration::client::{Load, LoadPlan, Outcome, answer, blocks, broadcast, one_chain};
 use integration::folder;
 use integration::material::Cutting;
 use integration::network::Network;
@@ -100,7 +103,7 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
     outcome.check(&one_chain(&network, &ids).await.unwrap()).unwrap();
 }
 
-/// Two of four: nothing is ordered, and nothing is lost. With one of the two back as it was all goes on.
+/// Two of four: nothing is acknowledged or ordered, and nothing is lost. With one of the two back as it was all goes on.
 #[tokio::test(flavor = "multi_thread")]
 async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
@@ -115,15 +118,16 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     fs::rename(data(&network, FOUND_AGAIN), &kept).unwrap();
     network.wipe(GONE).unwrap();
     network.start_all().unwrap();
-    network.wait_until_open().await.unwrap();
-    let load = Load::start(&network, &ids, LOAD).unwrap();
-    load.wait_for_more(50).await.unwrap();
-    wait_until("requests have waited for long", async || {
-        Ok(network.ordering(1).await?.pending_age_ms.is_some_and(|age| age > STANDSTILL_MS))
-    })
-    .await
-    .unwrap();
-    let during = load.stop().await.unwrap();
+    let refuses = async |id: NodeId| {
+        let answered = answer(&network.endpoint(id)?, network.user().transaction_of_size(10)).await;
+        let Ok((status, info)) = answered else { return Ok(false) };
+        ensure!(status == Status::ServiceUnavailable, "node {id} takes what nobody can order");
+        Ok(info.contains("no quorum of its consenters votes"))
+    };
+    for &id in &ids {
+        wait_until("the node says why it refuses envelopes", async || refuses(id).await).await.unwrap();
+    }
+    tokio::time::sleep(STANDSTILL).await;
     for id in [FOUND_AGAIN, GONE] {
         assert_eq!(is_silent(&network, id).await, Some(true), "node {id}");
     }
@@ -135,9 +139,10 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     network.start_node(FOUND_AGAIN).unwrap();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     speaks_again(&network, GONE).await;
+    load.wait_for_more(50).await.unwrap();
     let after = load.stop().await.unwrap();
     let chain = one_chain(&network, &ids).await.unwrap();
-    together([before, during, after]).check(&chain).unwrap();
+    together([before, after]).check(&chain).unwrap();
 }
 
 /// Nobody sends anything: it makes the decisions come about that it needs.
@@ -182,5 +187,5 @@ const LOAD: LoadPlan = LoadPlan { rate_per_s: 50, data_bytes: 200 };
 const RESTORED: NodeId = 4;
 const FOUND_AGAIN: NodeId = 3;
 const GONE: NodeId = 4;
-/// Long enough for several leaders to have had their turn.
-const STANDSTILL_MS: u64 = 5_000;
+/// Long enough for the members of a new group to have begun to vote.
+const STANDSTILL: Duration = Duration::from_secs(5);

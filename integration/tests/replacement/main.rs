@@ -49,11 +49,13 @@ async fn channels_are_joined_in_any_order_removed_and_joined_again_and_a_crash_a
     }
     let mut sent = orderers.order(4, 30).await;
 
+    assert_eq!(join(orderers.admin(2), &genesis).await.status, 201);
+    orderers.wait_until_ready(2).await;
+
     // Removed at one node, which crashes; the others go on, and it comes back.
     assert_eq!(delete(orderers.admin(4), CHANNEL).await.status, 204);
     orderers.crash(4).await;
     assert_eq!(get(orderers.admin(4), &format!("/participation/v1/channels/{CHANNEL}")).await.status, 404);
-    assert_eq!(join(orderers.admin(2), &genesis).await.status, 201);
     sent.extend(orderers.order(1, 30).await);
     assert_eq!(join(orderers.admin(4), &genesis).await.status, 201);
     orderers.crash(4).await;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::Command;
-use channel_life::serving::Verdict;
+use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
 use tokio::sync::watch;
@@ -68,11 +68,12 @@ impl JoinedChannel {
         }
     }
 
-    /// Waits until the channel is stuck while its ledger lacks blocks.
+    /// Waits until the channel is stuck for lack of blocks that nobody gives.
     pub(crate) async fn lacks_blocks_for_good(&self) {
         let mut changes = self.served.watch_state();
-        let is_stuck = || matches!(self.served.verdict().as_deref(), Some(Verdict::Stuck(_)));
-        while !(is_stuck() && self.ledger.missing().is_some()) {
+        let is_lacking =
+            |verdict: &Verdict| matches!(verdict, Verdict::Stuck(it) if it.reason == Reason::BlocksUnavailable);
+        while !self.served.verdict().as_deref().is_some_and(is_lacking) {
             // The channel owns the sender, so the wait cannot fail.
             let _ = changes.changed().await;
         }

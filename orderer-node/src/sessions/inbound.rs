@@ -221,16 +221,27 @@ async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
 
 /// A report may be large, so it waits while many answers do. It names only channels that the caller may read.
 async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc::Sender<Bytes>) {
-    let mut reports = host.keyring.reports().watch_for_frontends();
+    let (mut reports, mut changes) = (host.keyring.reports().watch_for_frontends(), host.channels.watch());
+    // The frontend takes a channel that it was told of for open, also after it has been removed here.
+    let mut told = BTreeSet::new();
     loop {
         while answers.capacity() < ANSWERS_MAX - REPORT_WAITS_BEHIND_MAX {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         }
         let mut report = FrontendReport::clone(&reports.borrow_and_update());
-        report.unserved.retain(|id| host.channels.get(id).is_some_and(|channel| caller.right(&channel).is_ok()));
-        let frame = encode_frame(FrontendReport::KIND, &[&report.encode()]);
-        if answers.send(frame).await.is_err() || reports.changed().await.is_err() {
+        changes.mark_unchanged();
+        let joined = host.channels.list();
+        told.extend(joined.iter().filter(|(_, channel)| caller.right(channel).is_ok()).map(|(id, _)| id.clone()));
+        report.unserved.retain(|id| told.contains(id));
+        report.unserved.extend(told.iter().filter(|id| !joined.contains_key(*id)).cloned());
+        drop(joined);
+        if answers.send(encode_frame(FrontendReport::KIND, &[&report.encode()])).await.is_err() {
             return;
+        }
+        // The host keeps both senders alive.
+        tokio::select! {
+            _ = reports.changed() => {}
+            _ = changes.changed() => {}
         }
     }
 }

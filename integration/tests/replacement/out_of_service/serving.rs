@@ -29,11 +29,17 @@ async fn a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_an
     let sent = orderers.order(1, 1).await;
     orderers.check_chain(&sent).await;
 
+    let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
+    wait_until("the frontend takes envelopes", async || Ok(frontend.is_open(0).await)).await.unwrap();
+
     // The two that keep it vote with the others, but their signatures are too few.
     for id in [3, 4] {
         assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
     }
     orderers.all_signals_say(1, ("waiting", "too_few_sign"), "node 3, node 4").await;
+    let refuses = async || Ok(frontend.log().contains("too few of its nodes serve it"));
+    wait_until("the frontend refuses envelopes", refuses).await.unwrap();
+    drop(frontend);
     for id in [1, 2] {
         assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
     }

@@ -68,12 +68,13 @@ impl Progress {
         Self { is_fenced, ..self }
     }
 
-    /// How far the channel was when this node began to follow it.
+    /// How far the channel was when this node last asked.
     pub(super) fn sources(&self) -> Sources {
         if self.is_forbidden.load(Ordering::Relaxed) { Sources::Refuse } else { *self.sources.borrow() }
     }
 
-    /// Asks the channel's orderers for their newest block, until one answers.
+    /// Asks the channel's orderers for their newest block, again and again: an answer may be false, and the
+    /// follower may fall behind later.
     pub(super) async fn ask_how_far(&self, puller: &Puller) {
         let mut pause = PAUSE_MIN;
         loop {
@@ -82,10 +83,7 @@ impl Progress {
             let faults = group_of(&config).map_or(0, |group| group.view().f());
             let sources = Sources::of(answers.into_iter().flatten().collect(), faults);
             self.sources.send_replace(sources);
-            if sources != Sources::Silent {
-                return;
-            }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
@@ -325,6 +323,9 @@ const QUIET_MAX: Duration = Duration::from_secs(15);
 
 /// A source that works answers sooner.
 const NEWEST_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Each question costs a connection to every orderer.
+const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);

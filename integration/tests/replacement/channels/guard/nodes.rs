@@ -92,7 +92,8 @@ async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_again(1).await;
     let stranger = Authority::new(ORDERER_MSP_ID, "stranger", None).enrol("orderer").pem;
-    let flaws: [(&dyn Fn(&mut Group), &str); 4] = [
+    type Flaw<'a> = &'a dyn Fn(&mut Group);
+    let flaws: [(Flaw<'_>, &str); 4] = [
         (
             &|it| edit_raft(it, |raft| raft.consenters[3].server_tls_cert = stranger.clone()),
             "TLS certificate is not accepted",

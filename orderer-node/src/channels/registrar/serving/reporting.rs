@@ -1,6 +1,7 @@
 //! Tells the other members and the standalone frontends which work this node can do.
 
 use channel_life::report::{FrontendReport, MemberReport};
+use channel_life::serving::Judge;
 use frontend_shim::channels::{ChannelState, Outage};
 
 use super::Round;
@@ -29,7 +30,7 @@ impl Round<'_> {
         let joined = host.channels.list();
         let unserved = joined.iter().filter(|(id, channel)| {
             let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
-            is_here && self.judges.get(*id).is_some_and(|judge| judge.warns_frontends(self.now))
+            is_here && self.judges.get(*id).is_some_and(Judge::warns_frontends)
         });
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.inner.keys.identity.serialised().clone(),
