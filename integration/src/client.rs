@@ -2,6 +2,7 @@
 
 mod chain;
 mod load;
+pub mod serving;
 
 use std::time::Duration;
 

@@ -29,7 +29,6 @@ pub mod ports;
 pub mod process;
 pub mod processors;
 mod result_files;
-pub mod serving;
 pub mod sim;
 pub mod site;
 pub mod skip;

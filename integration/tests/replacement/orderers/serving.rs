@@ -1,7 +1,7 @@
 //! Takes the nodes at their word: one that says that it serves the test channel must deliver an envelope.
 
 use frontend_shim::process::status::StatusReport;
-use integration::serving::{assert_all, check};
+use integration::client::serving::{assert_all, check};
 use orderer_node::client::Endpoint;
 
 use super::Orderers;

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Key, key_of};
+use super::{Key, key_of};
 use crate::site::{PATIENCE, Site};
 
 /// Sends envelopes to a node for as long as it says that it serves the user's channel, until it has delivered one.
