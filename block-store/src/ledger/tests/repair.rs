@@ -292,9 +292,10 @@ fn blocks_that_an_earlier_release_has_set_aside_are_named_and_taken_back() {
 fn a_repair_discards_no_record_whose_damage_it_is_the_first_to_see() {
     let (sound, ledger) = whole();
     let truth = blocks(&ledger);
-    let is_with_next = |number: &u64| place(&ledger, *number).segment == place(&ledger, number + 1).segment;
-    let known = (10..HEIGHT - 1).find(is_with_next).unwrap();
-    let (first, second) = (place(&ledger, known), place(&ledger, known + 1));
+    // Not the next block, which is read for the hash of the lost one.
+    let shares_file = |number: &u64| place(&ledger, *number).segment == place(&ledger, number + 2).segment;
+    let known = (10..HEIGHT - 2).find(shares_file).unwrap();
+    let (first, second) = (place(&ledger, known), place(&ledger, known + 2));
     let name = segment_name(second.segment);
     for (mask, is_mended) in [(1, true), (0x11, false)] {
         let (disk, ledger) = damaged(&sound, Finder::Start, |disk| destroy(disk, first));
