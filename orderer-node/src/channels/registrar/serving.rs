@@ -123,7 +123,7 @@ impl<'a> Round<'a> {
         if let Standing::Consenter { channel, .. } = &standing {
             enforce(&channel.served, judge, now);
         }
-        info.status = info::status(&verdict, &evidence);
+        info.status = info::status(&verdict, &evidence, &standing);
         Some(Service { info, verdict, is_returning: judge.is_returning(now) })
     }
 }

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use block_store::ledger::Ledger;
 use channel_life::serving::{Evidence, Reason, Role, Verdict};
 use fabric_proto::ChannelId;
+use frontend_shim::channels::ChannelState;
 
+use super::evidence::Standing;
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use crate::channels::registrar::Entry;
 
@@ -37,19 +39,20 @@ impl Entry {
     }
 }
 
-/// A verdict in Fabric's words. Scripts written for Fabric expect `active` of a new channel that waits for the other
-/// joins, and of a follower that has its join block.
-pub(super) fn status(verdict: &Verdict, evidence: &Evidence<'_>) -> ChannelStatus {
+/// A verdict in Fabric's words. Scripts expect `active` of a channel that is new or just taken over and waits for the
+/// other consenters, and of a follower that has its join block.
+pub(super) fn status(verdict: &Verdict, evidence: &Evidence<'_>, standing: &Standing) -> ChannelStatus {
     let is_new = matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1);
+    let is_taken_over = matches!(standing,
+        Standing::Consenter { channel, awaits_takeover: true, .. } if channel.served.state() == ChannelState::Opening);
+    let follows = matches!(&evidence.role, Role::Follower(it) if !it.is_member && !it.is_onboarding);
     match verdict {
         Verdict::Serving | Verdict::Following => ChannelStatus::Active,
-        Verdict::Moving => ChannelStatus::Onboarding,
+        // Between the update that names its new key and its restart, a node follows with the old one.
+        Verdict::Stuck(obstacle) if follows && obstacle.reason == Reason::Identity => ChannelStatus::Active,
         Verdict::Stuck(_) => ChannelStatus::Failed,
-        Verdict::Waiting(obstacle) => match obstacle.reason {
-            Reason::Removing => ChannelStatus::Inactive,
-            Reason::Pulling | Reason::NoSource => ChannelStatus::Active,
-            _ if is_new => ChannelStatus::Active,
-            _ => ChannelStatus::Onboarding,
-        },
+        Verdict::Waiting(obstacle) if obstacle.reason == Reason::Removing => ChannelStatus::Inactive,
+        Verdict::Waiting(_) if is_new || is_taken_over || follows => ChannelStatus::Active,
+        Verdict::Waiting(_) | Verdict::Moving => ChannelStatus::Onboarding,
     }
 }
