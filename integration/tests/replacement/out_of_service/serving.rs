@@ -153,8 +153,12 @@ async fn a_group_whose_members_hang_stops_taking_envelopes_and_orders_those_that
     wait_until("envelopes are refused", is_refused).await.unwrap();
     assert_eq!(orderers.readyz(1, [""]).await, [503]);
     [3, 4].into_iter().for_each(|id| orderers.process(id).resume().unwrap());
+    let is_back = async || {
+        orderers.assert_all_run();
+        Ok(orderers.readyz(1, ["?all"]).await == [200])
+    };
+    wait_until("the group serves again", is_back).await.unwrap();
     orderers.check_chain(&sent).await;
-    orderers.wait_until_ready(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
