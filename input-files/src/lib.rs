@@ -2,7 +2,7 @@
 //!
 //! Every program reads settings, certificates and keys through this crate. A file is either read as its author meant
 //! it or refused with the cause. The modules work on bytes and text; the functions here add the file, a bound on its
-//! size, and its name in every error.
+//! size, and its name in every error. The module `yaml` needs the default feature of that name.
 #![forbid(unsafe_code)]
 
 pub mod address;
@@ -10,13 +10,14 @@ pub mod credentials;
 mod der;
 mod file;
 mod pem;
-#[cfg(test)]
+#[cfg(all(test, feature = "yaml"))]
 mod properties;
 pub mod table;
 pub mod text;
 pub mod toml;
 pub mod unknown_key;
 pub mod value;
+#[cfg(feature = "yaml")]
 pub mod yaml;
 
 pub use file::{

@@ -61,21 +61,33 @@ fn decode_narrow(bytes: &[u8]) -> Result<String, TextError> {
     }
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(text.to_owned()),
-        Err(_) if is_western(bytes) => Ok(encoding_rs::WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned()),
         Err(error) => {
             let at = error.valid_up_to();
-            Err(TextError::UnknownEncoding { line: line_at(at), byte: bytes[at] })
+            decode_western(bytes).ok_or_else(|| TextError::UnknownEncoding { line: line_at(at), byte: bytes[at] })
         }
     }
 }
 
-/// Western text has its accented letters among plain ones, where other scripts have whole words beyond ASCII. The code
-/// pages of DOS and of the Macintosh have letters from 0x80 to 0x9f, where Windows-1252 has mostly punctuation.
-fn is_western(bytes: &[u8]) -> bool {
+/// Western text has its accented letters among plain ones, where other scripts have whole words beyond ASCII.
+fn decode_western(bytes: &[u8]) -> Option<String> {
     let has_utf8 = bytes.utf8_chunks().any(|chunk| !chunk.valid().is_ascii());
-    let is_usual = |byte: &u8| matches!(byte, 0x80 | 0x85 | 0x91..=0x97 | 0x99 | 0xa0..=0xff);
     let is_short = |run: &[u8]| run.iter().filter(|byte| **byte >= 0xc0).count() <= 2;
-    !has_utf8 && bytes.split(u8::is_ascii).all(|run| is_short(run) && run.iter().all(is_usual))
+    if has_utf8 || !bytes.split(u8::is_ascii).all(is_short) {
+        return None;
+    }
+    bytes.iter().copied().map(usual_in_windows_1252).collect()
+}
+
+/// The code pages of DOS and of the Macintosh have letters from 0x80 to 0x9f, so of those only the punctuation counts.
+fn usual_in_windows_1252(byte: u8) -> Option<char> {
+    match byte {
+        0x80 => Some('€'),
+        0x85 => Some('…'),
+        0x91..=0x97 => Some(['‘', '’', '“', '”', '•', '–', '—'][usize::from(byte - 0x91)]),
+        0x99 => Some('™'),
+        ..0x80 | 0xa0.. => Some(char::from(byte)),
+        _ => None,
+    }
 }
 
 /// An encoding with more than one byte in a code unit.
@@ -152,6 +164,14 @@ pub(crate) mod tests {
     #[test]
     fn western_text_is_read_as_windows_1252() {
         assert_eq!(decode(b"Z\xfcrich \x96 \x93Gr\xf6\xdfe\x94\r\n").unwrap(), "Zürich – “Größe”\n");
+    }
+
+    #[test]
+    fn each_usual_byte_is_read_as_a_library_of_encodings_reads_it() {
+        let usual = Vec::from_iter((0..=u8::MAX).filter(|byte| usual_in_windows_1252(*byte).is_some()));
+        let ours = String::from_iter(usual.iter().copied().filter_map(usual_in_windows_1252));
+        assert_eq!(usual.len(), 256 - 22);
+        assert_eq!(ours, encoding_rs::WINDOWS_1252.decode_without_bom_handling(&usual).0);
     }
 
     #[test]

@@ -52,7 +52,8 @@ pub trait Application: Send + 'static {
 
     /// Like [`Self::restore`], from the concatenation of these pieces, which may be cut anywhere. The state may keep
     /// them: after a state transfer the unchanged ones are the memory of its own earlier pieces. With `None`, the host
-    /// concatenates them and calls [`Self::restore`]. See also [`crate::replica::start_from_pieces`].
+    /// concatenates them and calls [`Self::restore`]. See also
+    /// [`crate::replica::ReplicaBuilder::start_from_pieces`].
     fn restore_pieces(&mut self, _pieces: &[Bytes]) -> Option<Result<(), Self::Fault>> {
         None
     }

@@ -1,9 +1,14 @@
-//! Failures of a replica's own environment, which stop it.
+//! Failures of a replica's own environment, which stop it or keep it from starting.
+
+use std::io;
+use std::path::PathBuf;
 
 use mod_smart::InstanceId;
+use mod_smart::replica::RecoveryError;
 use tokio::sync::mpsc;
 
 use crate::checkpoint::CheckpointError;
+use crate::disk::DiskError;
 use crate::journal::JournalError;
 use crate::replica::disk_thread::DiskFault;
 
@@ -27,6 +32,74 @@ pub enum HostFault {
     /// A task that must run for ever ended.
     #[error("the {0} task ended")]
     Ended(&'static str),
+}
+
+/// Why a replica has not started. `E` is the error of the function that makes the application.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError<E> {
+    /// The application cannot be made, or has failed on a decision of the journal.
+    #[error(transparent)]
+    Application(E),
+    /// A folder cannot be made or opened, or another replica holds it.
+    #[error("cannot use folder {}: {cause}", path.display())]
+    #[non_exhaustive]
+    Folder {
+        /// The folder of the journal or of the checkpoints.
+        path: PathBuf,
+        /// What was tried.
+        cause: DiskError,
+    },
+    /// The stored vote keys of the members cannot be read.
+    #[error("cannot read the vote keys: {0}")]
+    VoteKeys(DiskError),
+    /// The checkpoints cannot be read, or are those of another group or release.
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    /// The journal cannot be read or written, or is that of another group or release.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The protocol cannot go on from the newest checkpoint.
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    /// A flipped bit in the journal of a group of one cannot be set back.
+    #[error(transparent)]
+    Correction(DiskError),
+    /// The note that this replica has lost votes cannot be removed.
+    #[error(transparent)]
+    LostVotesMarker(io::Error),
+    /// The thread that writes the journal cannot be started.
+    #[error(transparent)]
+    DiskThread(#[from] DiskFault),
+    /// A task has ended during the start.
+    #[error(transparent)]
+    Host(#[from] HostFault),
+    /// The system's source of random numbers has failed.
+    #[error("the system gives no randomness")]
+    Randomness,
+}
+
+impl StartError<anyhow::Error> {
+    /// The error inside, for callers that look for its type in a chain of causes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_cause(self) -> anyhow::Error {
+        match self {
+            Self::Application(cause) => cause,
+            Self::Folder { path, cause } => {
+                anyhow::Error::new(cause).context(format!("cannot use folder {}", path.display()))
+            }
+            Self::VoteKeys(cause) => anyhow::Error::new(cause).context("cannot read the vote keys"),
+            Self::Checkpoint(cause) => cause.into(),
+            Self::Journal(cause) => cause.into(),
+            Self::Recovery(cause) => cause.into(),
+            Self::Correction(cause) => cause.into(),
+            Self::LostVotesMarker(cause) => cause.into(),
+            Self::DiskThread(cause) => cause.into(),
+            Self::Host(cause) => cause.into(),
+            Self::Randomness => anyhow::Error::msg(self.to_string()),
+        }
+    }
 }
 
 /// Where faults are reported. Only the first is kept.

@@ -4,7 +4,9 @@
 //! checkpoints and recovery. It names no Fabric type: the ordering service is one implementation of [`Application`],
 //! and the crate `replicated-service`, which is easier to use, has another.
 //!
-//! To host a replica, start a [`mesh::Mesh`] and pass it to [`replica::start`].
+//! To host a replica, start a [`mesh::Mesh`] and pass it to a [`replica::ReplicaBuilder`].
+//!
+//! The default feature `subscriber` adds what in [`log`] needs `tracing-subscriber`.
 #![forbid(unsafe_code)]
 
 mod application;
@@ -30,4 +32,4 @@ pub mod tls;
 pub mod work_pool;
 
 pub use application::{Application, Clients, Rejection, Validator};
-pub use fault::{Faults, HostFault};
+pub use fault::{Faults, HostFault, StartError};

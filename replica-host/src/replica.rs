@@ -32,7 +32,6 @@ pub mod waiting_room;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use bytes::Bytes;
 use mod_smart::checkpoint::join_pieces;
 use mod_smart::own_votes::Retreat;
@@ -58,7 +57,7 @@ use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
 use crate::checkpoint::CheckpointStore;
-use crate::fault::{Faults, HostFault};
+use crate::fault::{Faults, HostFault, StartError};
 use crate::journal::{Durability, Format, JournalOptions};
 use crate::keys::VoteKey;
 use crate::keys::store::VoteKeyStore;
@@ -67,7 +66,7 @@ use crate::session_number::session_of_now;
 use crate::stages::Stage;
 use crate::work_pool::WorkPool;
 
-/// What [`start`] needs besides the application, whose faults are of type `F`.
+/// What a [`ReplicaBuilder`] needs besides the application, whose faults are of type `F`.
 pub struct ReplicaSetup<F> {
     /// This replica's number in the view.
     pub me: ReplicaId,
@@ -121,52 +120,61 @@ pub struct ReplicaHandle<C> {
     pub damage: Arc<DamageSeen>,
 }
 
-/// Recovers a replica and starts its tasks. `make` builds the application from a snapshot, or in its initial state; it
-/// is called again if the journal turns out to be damaged.
-///
-/// # Errors
-/// The disk fails, or what is on it belongs to another group or history; the text names the file. Damage is no error:
-/// the other members repair it.
-pub async fn start<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    start_with_format(setup, Format::Plain, make).await
-}
-
-/// Like [`start`], and writes the journal in this format. A release that lacks the format cannot open it afterwards.
-///
-/// # Errors
-/// See [`start`].
-pub async fn start_with_format<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
+/// Starts a replica. It takes what every replica needs, and has a method for each option.
+pub struct ReplicaBuilder<F> {
+    setup: ReplicaSetup<F>,
     format: Format,
-    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    launch(setup, (format, Form::Whole), move |pieces| make(pieces.map(join_pieces))).await
 }
 
-/// Like [`start_with_format`], for an application with [`Application::restore_pieces`]. `make` gets the snapshot as such
-/// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
-///
-/// # Errors
-/// See [`start`].
-pub async fn start_from_pieces<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    format: Format,
-    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    launch(setup, (format, Form::Pieces), make).await
+impl<F> ReplicaBuilder<F> {
+    /// A replica with the default of every option.
+    #[must_use]
+    pub const fn new(setup: ReplicaSetup<F>) -> Self {
+        Self { setup, format: Format::Plain }
+    }
+
+    /// The format in which the journal is written, [`Format::Plain`] by default. A release that lacks the format cannot
+    /// open the journal afterwards.
+    #[must_use]
+    pub const fn journal_format(mut self, format: Format) -> Self {
+        self.format = format;
+        self
+    }
+
+    /// Recovers the replica and starts its tasks. `make` builds the application from a snapshot, or in its initial
+    /// state; it is called again if the journal turns out to be damaged.
+    ///
+    /// # Errors
+    /// The disk or the application fails, or what is stored belongs to another group or history; the text names the
+    /// file. Damage is no error: the other members repair it.
+    pub async fn start<A: Application<Fault = F>, E: From<F>>(
+        self,
+        make: impl Fn(Option<Bytes>) -> Result<A, E>,
+    ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
+        launch(self, Form::Whole, move |pieces| make(pieces.map(join_pieces))).await
+    }
+
+    /// Like [`Self::start`], for an application with [`Application::restore_pieces`]. `make` gets the snapshot as such
+    /// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub async fn start_from_pieces<A: Application<Fault = F>, E: From<F>>(
+        self,
+        make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
+    ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
+        launch(self, Form::Pieces, make).await
+    }
 }
 
-async fn launch<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    (format, form): (Format, Form),
-    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
+async fn launch<A: Application, E: From<A::Fault>>(
+    ReplicaBuilder { setup, format }: ReplicaBuilder<A::Fault>,
+    form: Form,
+    make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
+) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
     // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
-    let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).context("cannot read the vote keys")?;
+    let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).map_err(StartError::VoteKeys)?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
     let journal_options = JournalOptions { durability, format, ..JournalOptions::default() };
@@ -272,6 +280,32 @@ async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) 
     if let Err(fault) = thread.stopped().await {
         faults.report(HostFault::from(fault).into());
     }
+}
+
+#[doc(hidden)]
+pub async fn start<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    ReplicaBuilder::new(setup).start(make).await.map_err(StartError::into_cause)
+}
+
+#[doc(hidden)]
+pub async fn start_with_format<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    format: Format,
+    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    ReplicaBuilder::new(setup).journal_format(format).start(make).await.map_err(StartError::into_cause)
+}
+
+#[doc(hidden)]
+pub async fn start_from_pieces<A: Application>(
+    setup: ReplicaSetup<A::Fault>,
+    format: Format,
+    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
+) -> anyhow::Result<ReplicaHandle<A::Control>> {
+    ReplicaBuilder::new(setup).journal_format(format).start_from_pieces(make).await.map_err(StartError::into_cause)
 }
 
 /// The folder of checkpoints, within [`ReplicaSetup::dir`].

@@ -9,6 +9,7 @@ use mod_smart::{GroupId, InstanceId, Record, Restored};
 
 use crate::checkpoint::{CheckpointStore, Found, Origin};
 use crate::disk::Disk;
+use crate::fault::StartError;
 use crate::journal::{self, Journal, JournalError, JournalOptions, Replay};
 
 /// Why a journal cannot be replayed.
@@ -85,12 +86,12 @@ pub fn open(
 ///
 /// # Errors
 /// The disk fails.
-pub fn begin_anew(
+pub(super) fn replace<E>(
     (disk, group, options): (&Arc<dyn Disk>, GroupId, JournalOptions),
     (checkpoints, newest): (&CheckpointStore, Option<&Found>),
     unusable: &Unusable,
     on_set_aside: impl FnOnce(&str, &str),
-) -> anyhow::Result<Journal> {
+) -> Result<Journal, StartError<E>> {
     if let Unusable::Damaged(what) = unusable {
         on_set_aside(what, &journal::set_aside(&**disk, group)?);
     }
@@ -98,6 +99,17 @@ pub fn begin_anew(
         checkpoints.disown(found)?;
     }
     Ok(Journal::open(Arc::clone(disk), group, options, instance_of(newest))?.0)
+}
+
+/// [`replace`], for the simulator.
+#[doc(hidden)]
+pub fn begin_anew(
+    place: (&Arc<dyn Disk>, GroupId, JournalOptions),
+    checkpoint: (&CheckpointStore, Option<&Found>),
+    unusable: &Unusable,
+    on_set_aside: impl FnOnce(&str, &str),
+) -> anyhow::Result<Journal> {
+    replace(place, checkpoint, unusable, on_set_aside).map_err(StartError::into_cause)
 }
 
 /// Writes the first journal of a replica that has never run in this group, so that it votes from its first start. The

@@ -9,7 +9,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use aws_lc_rs::rand;
 use bytes::Bytes;
 use mod_smart::own_votes::OwnVotes;
@@ -21,6 +20,7 @@ use super::serving::DamageSeen;
 use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found};
 use crate::disk::{DirDisk, Disk};
+use crate::fault::StartError;
 use crate::journal::{self, Journal, JournalOptions, Replay};
 use crate::replica::own_votes::LostVotesMarker;
 
@@ -70,13 +70,13 @@ struct Replayed<A: Application> {
     votes: OwnVotes,
 }
 
-impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M> {
+impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E>> Recovery<M> {
     /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
     /// The disk fails, its content belongs to another group, version or history, or a repair is needed and the group
     /// has no other members.
-    pub(super) async fn run(self) -> anyhow::Result<Restored<A>> {
+    pub(super) async fn run(self) -> Result<Restored<A>, StartError<E>> {
         let group = self.view.group();
         let states = disk(&self.dir.join(super::CHECKPOINTS))?;
         let (checkpoints, opened, pieces) = match self.form {
@@ -95,7 +95,7 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
         let newest = opened.newest;
         let disk = disk(&self.journal_dir)?;
         if self.view.n() == 1 {
-            for correction in journal::set_bits_back(&*disk)? {
+            for correction in journal::set_bits_back(&*disk).map_err(StartError::Correction)? {
                 tracing::warn!(dir = %self.journal_dir.display(), "{correction}; check the disk");
                 self.damage.count(&correction);
             }
@@ -103,7 +103,7 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.is_noted() {
             let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
-            lost_votes.clear()?;
+            lost_votes.clear().map_err(StartError::LostVotesMarker)?;
             return Ok(restored);
         }
         let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
@@ -143,7 +143,7 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
         (checkpoints, newest): (CheckpointStore, Option<Found>),
         pieces: &[Bytes],
         unusable: &Unusable,
-    ) -> anyhow::Result<Restored<A>> {
+    ) -> Result<Restored<A>, StartError<E>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
         match unusable {
             // An old copy is no fault of the disk.
@@ -159,7 +159,7 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
                 "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
         };
         let place = (disk, group, self.journal_options);
-        let journal = past::begin_anew(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
+        let journal = past::replace(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
         let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref(), pieces)?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);
@@ -172,7 +172,7 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
         newest: Option<&Found>,
         pieces: &[Bytes],
         replay: Replay,
-    ) -> anyhow::Result<Result<Replayed<A>, Unusable>> {
+    ) -> Result<Result<Replayed<A>, Unusable>, StartError<E>> {
         let mut replayed = self.restore(newest, pieces)?;
         let mut actions = Vec::new();
         for record in replay {
@@ -188,7 +188,10 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
             }
             for action in actions.drain(..) {
                 match action {
-                    Action::Deliver(decision) => replayed.application.deliver(decision).await?,
+                    Action::Deliver(decision) => {
+                        let delivered = replayed.application.deliver(decision).await;
+                        delivered.map_err(|fault| StartError::Application(fault.into()))?;
+                    }
                     Action::TakeCheckpoint { instance, sessions } => {
                         replayed.pending_checkpoint =
                             Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
@@ -201,21 +204,21 @@ impl<A: Application, M: Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>> Recovery<M>
     }
 
     /// The state at the checkpoint, before any replay.
-    fn restore(&self, newest: Option<&Found>, pieces: &[Bytes]) -> anyhow::Result<Replayed<A>> {
+    fn restore(&self, newest: Option<&Found>, pieces: &[Bytes]) -> Result<Replayed<A>, StartError<E>> {
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
-        let application = (self.make)(newest.map(|_| pieces.to_vec()))?;
+        let application = (self.make)(newest.map(|_| pieces.to_vec())).map_err(StartError::Application)?;
         Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }
 }
 
-fn disk(path: &Path) -> anyhow::Result<Arc<dyn Disk>> {
-    Ok(Arc::new(DirDisk::open(path).with_context(|| format!("cannot use folder {}", path.display()))?))
+fn disk<E>(path: &Path) -> Result<Arc<dyn Disk>, StartError<E>> {
+    Ok(Arc::new(DirDisk::open(path).map_err(|cause| StartError::Folder { path: path.to_owned(), cause })?))
 }
 
 /// A random number that no earlier probe of this replica has used.
-fn nonce() -> anyhow::Result<u64> {
+fn nonce<E>() -> Result<u64, StartError<E>> {
     let mut bytes = [0; 8];
-    rand::fill(&mut bytes).context("the system gives no randomness")?;
+    rand::fill(&mut bytes).map_err(|_| StartError::Randomness)?;
     Ok(u64::from_be_bytes(bytes))
 }

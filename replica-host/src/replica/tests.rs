@@ -4,11 +4,13 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mod_smart::{Answer, Client, Decision, Digest, Request, RequestId, Sealed, Sequence, SessionId};
+use mod_smart::{Answer, Client, Decision, Digest, GroupId, Request, RequestId, Sealed, Sequence, SessionId};
 use tempfile::TempDir;
 
 use super::*;
 use crate::application::Rejection;
+use crate::disk::{DirDisk, DiskError};
+use crate::journal::JournalError;
 use crate::keys::frontend::FrontendKey;
 use crate::mesh::tests::world::{GROUP, Node, World, until};
 
@@ -60,33 +62,38 @@ struct Member {
     node: Node,
 }
 
+async fn setup(world: &World, me: u16, dir: &TempDir) -> (ReplicaSetup<HostFault>, Arc<Held>, Node) {
+    let mut node = world.start(me).await;
+    let events = std::mem::replace(&mut node.events, mpsc::channel(1).1);
+    let (held, pool) = (Arc::new(Held::default()), WorkPool::start("test", 1, 64).unwrap());
+    let setup = ReplicaSetup {
+        me: ReplicaId(me),
+        view: View::flat(GROUP, 4).unwrap(),
+        limits: Limits { checkpoint_interval: 4, ..Limits::default() },
+        dir: dir.path().to_owned(),
+        journal_dir: dir.path().join("journal"),
+        durability: Durability::None,
+        vote_key: Arc::new(VoteKey::derive(&world.members[usize::from(me)].pinned)),
+        mesh: (node.mesh.clone(), events),
+        validator: Arc::new(OneByteAtMost),
+        clients: held.clone(),
+        client_pool: pool.clone(),
+        member_pool: pool,
+        faults: Faults::channel().0,
+    };
+    (setup, held, node)
+}
+
 impl Member {
     async fn start(world: &World, me: u16, dir: &TempDir) -> Self {
-        let mut node = world.start(me).await;
-        let events = std::mem::replace(&mut node.events, mpsc::channel(1).1);
-        let (sum, held) = (Arc::new(AtomicU64::new(0)), Arc::new(Held::default()));
-        let pool = WorkPool::start("test", 1, 64).unwrap();
-        let setup = ReplicaSetup {
-            me: ReplicaId(me),
-            view: View::flat(GROUP, 4).unwrap(),
-            limits: Limits { checkpoint_interval: 4, ..Limits::default() },
-            dir: dir.path().to_owned(),
-            journal_dir: dir.path().join("journal"),
-            durability: Durability::None,
-            vote_key: Arc::new(VoteKey::derive(&world.members[usize::from(me)].pinned)),
-            mesh: (node.mesh.clone(), events),
-            validator: Arc::new(OneByteAtMost),
-            clients: held.clone(),
-            client_pool: pool.clone(),
-            member_pool: pool,
-            faults: Faults::channel().0,
-        };
+        let (setup, held, node) = setup(world, me, dir).await;
+        let sum = Arc::new(AtomicU64::new(0));
         let make = |snapshot: Option<Bytes>| {
             let mut counter = Counter(Arc::clone(&sum));
             counter.restore(snapshot.unwrap_or(Bytes::from_static(&[0; 8])))?;
-            Ok(counter)
+            Ok::<_, HostFault>(counter)
         };
-        let replica = start(setup, make).await.unwrap();
+        let replica = ReplicaBuilder::new(setup).start(make).await.unwrap();
         Self { replica, sum, held, node }
     }
 
@@ -156,4 +163,33 @@ async fn a_member_that_passes_on_an_invalid_request_is_reported() {
     let what = "request body that no correct replica passes on: more than one byte".to_owned();
     assert_eq!(members[0].replica.misbehaviour.read(), [(ReplicaId(1), what, 1)]);
     count(&members, &key, 1..=2).await;
+}
+
+/// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start member 1.
+async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, anyhow::Error) {
+    let (world, dirs) = (World::new(4).await, [TempDir::new().unwrap(), TempDir::new().unwrap()]);
+    let _prepared = dirs.each_ref().map(|dir| prepare(dir.path().join("journal")));
+    let make = |_: Option<Bytes>| Err::<Counter, _>(HostFault::Ended("making"));
+    let typed = ReplicaBuilder::new(setup(&world, 0, &dirs[0]).await.0).start(make).await;
+    let untyped = start(setup(&world, 1, &dirs[1]).await.0, |snapshot| Ok(make(snapshot)?)).await;
+    (typed.unwrap_err(), untyped.unwrap_err())
+}
+
+#[tokio::test]
+async fn a_failed_start_names_its_cause_by_type() {
+    let (typed, untyped) = refusals(drop).await;
+    assert!(matches!(typed, StartError::Application(HostFault::Ended("making"))), "{typed}");
+    assert!(untyped.is::<HostFault>(), "{untyped}");
+
+    let (typed, untyped) = refusals(|journal| DirDisk::open(journal).unwrap()).await;
+    assert!(matches!(&typed, StartError::Folder { path, .. } if path.ends_with("journal")), "{typed}");
+    assert!(untyped.is::<DiskError>() && untyped.to_string().starts_with("cannot use folder"), "{untyped}");
+
+    let of_other_group = |journal| {
+        let disk: Arc<dyn crate::disk::Disk> = Arc::new(DirDisk::open(journal).unwrap());
+        past::begin_as_new(&disk, GroupId([0xee; 32]), JournalOptions::default()).unwrap();
+    };
+    let (typed, untyped) = refusals(of_other_group).await;
+    assert!(matches!(typed, StartError::Journal(JournalError::OtherGroup { .. })), "{typed}");
+    assert!(untyped.is::<JournalError>(), "{untyped}");
 }

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use mod_smart::{Event, InstanceId, ReplicaId};
 use replica_host::Faults;
 use replica_host::disk::DirDisk;
-use replica_host::journal::{Durability, Format};
+use replica_host::journal::Durability;
 use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::replica::task::ReplicaStatus;
-use replica_host::replica::{self, CHECKPOINTS, ReplicaSetup};
+use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
 use service_protocol::folder::FolderId;
@@ -137,9 +137,9 @@ impl Replica {
                 (None, Some(founding)) => host.execution.send(Job::Restore(founding.image()?)),
                 (None, None) => {}
             }
-            Ok(hosted)
+            Ok::<_, Fault>(hosted)
         };
-        let handle = replica::start_from_pieces(setup, Format::Plain, make).await.map_err(Error::node)?;
+        let handle = ReplicaBuilder::new(setup).start_from_pieces(make).await.map_err(Error::node)?;
         let (checkpoints, misbehaviour) = (handle.checkpoints, handle.misbehaviour);
         let checkpoint_interval = membership.limits().checkpoint_interval;
         let divergence = Divergence { me, checkpoint_interval, checkpoints, misbehaviour };

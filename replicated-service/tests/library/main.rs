@@ -4,6 +4,7 @@
 mod calls;
 #[path = "../../examples/counter.rs"]
 mod counter;
+mod dependencies;
 mod examples;
 mod files;
 mod large_state;
