@@ -247,6 +247,14 @@ impl Replica {
         self.peers.values().map(|peer| peer.delivered).max().unwrap_or_default().max(self.delivered)
     }
 
+    /// The highest instance that a correct replica has delivered, as far as this one has been told.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn highest_believed(&self) -> InstanceId {
+        let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered);
+        self.view.highest_believable(ahead.map(|(id, peer)| (*id, peer.delivered))).unwrap_or(self.delivered)
+    }
+
     /// Checks the relations between the parts. Run after each event in tests and simulation.
     ///
     /// # Errors

@@ -246,7 +246,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, vote_guard };
-    let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender);
+    let metrics = Arc::clone(&handle.protocol);
+    let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender, metrics);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {

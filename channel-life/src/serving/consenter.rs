@@ -88,7 +88,7 @@ impl Progress {
             return true;
         };
         let claims = group.view.replicas().filter_map(|replica| Some((replica, group.report(replica)?.delivered)));
-        let goal = group.view.highest_believable(claims).unwrap_or_default().max(group.delivered);
+        let goal = group.view.highest_believable(claims).unwrap_or_default().max(group.believed).max(group.delivered);
         self.execution.is_behind(now, goal.0, group.executed.0)
     }
 

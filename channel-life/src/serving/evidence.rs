@@ -94,6 +94,9 @@ pub struct Group {
     pub is_transferring: bool,
     /// The last instance that its replica has delivered.
     pub delivered: InstanceId,
+    /// The highest instance that its replica believes a correct member to have delivered. Members that send no reports
+    /// tell it only there.
+    pub believed: InstanceId,
     /// The last instance that it has executed.
     pub executed: InstanceId,
     /// For how long requests have waited while nothing was delivered.

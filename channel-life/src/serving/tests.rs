@@ -36,6 +36,7 @@ impl World {
             members: (1..=4).map(|id| Member { id, presence: Presence::Reporting(report.clone()) }).collect(),
             is_transferring: false,
             delivered,
+            believed: delivered,
             executed: delivered,
             standstill: Duration::ZERO,
         };
@@ -115,6 +116,16 @@ fn an_idle_channel_is_served_for_ever_whatever_one_member_says() {
 fn members_of_an_earlier_release_count_as_voting_and_signing() {
     let mut world = World::starting();
     world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_node_among_members_of_an_earlier_release_serves_only_when_it_has_caught_up() {
+    let mut world = World::starting();
+    world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);
+    world.group.believed = InstanceId(30);
+    assert_eq!(world.after(1), "waiting behind");
+    (world.group.delivered, world.group.executed) = (InstanceId(30), InstanceId(30));
     assert_eq!(world.after(0), "serving");
 }
 

@@ -30,8 +30,6 @@ pub(crate) struct Reports {
 #[derive(Debug)]
 enum Heard {
     NothingSince(Instant),
-    /// A report would have come first.
-    OtherNotices,
     Report(Arc<MemberReport>),
 }
 
@@ -77,8 +75,7 @@ impl Reports {
     pub(crate) fn presence(&self, member: ReplicaId) -> Presence {
         match self.heard().get(&member) {
             Some(Heard::Report(report)) => Presence::Reporting(Arc::clone(report)),
-            Some(Heard::OtherNotices) => Presence::Linked,
-            Some(Heard::NothingSince(since)) if since.elapsed() > FIRST_NOTICE_WITHIN => Presence::Linked,
+            Some(Heard::NothingSince(since)) if since.elapsed() > FIRST_REPORT_WITHIN => Presence::Linked,
             Some(Heard::NothingSince(_)) | None => Presence::Away(None),
         }
     }
@@ -109,8 +106,6 @@ impl Reports {
         if kind == MemberReport::KIND {
             let report = Arc::new(MemberReport::decode(payload.clone())?);
             self.heard().insert(member, Heard::Report(report));
-        } else if let Some(heard @ Heard::NothingSince(_)) = self.heard().get_mut(&member) {
-            *heard = Heard::OtherNotices;
         }
         Ok(())
     }
@@ -120,5 +115,5 @@ impl Reports {
     }
 }
 
-/// A member that has sent no notice by then runs the first release.
-const FIRST_NOTICE_WITHIN: Duration = Duration::from_secs(1);
+/// A member that has sent no report by then runs an earlier release, and has told the replica how far it is.
+const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(1);

@@ -19,6 +19,7 @@ pub struct ProtocolMetrics {
     request_latency: Histogram,
     decision_latency: Histogram,
     regency_asked: AtomicU64,
+    highest_believed: AtomicU64,
 }
 
 /// A reading of [`ProtocolMetrics`].
@@ -44,6 +45,17 @@ impl ProtocolMetrics {
             decision_latency: self.decision_latency.read(),
             regency_asked: Regency(self.regency_asked.load(Ordering::Relaxed)),
         }
+    }
+
+    /// The highest instance that a correct replica is known to have delivered.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn highest_believed(&self) -> InstanceId {
+        InstanceId(self.highest_believed.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn note_highest_believed(&self, instance: InstanceId) {
+        self.highest_believed.store(instance.0, Ordering::Relaxed);
     }
 }
 

@@ -3,6 +3,7 @@
 //! It makes no protocol decision. The records from one run of events form one batch, and the actions after them are
 //! performed only when the records are durable. Early proposals wait for nothing, so this task sends them itself.
 
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use mod_smart::replica::StopReason;
@@ -15,6 +16,7 @@ use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
 use crate::replica::disk_thread::queue::BatchSender;
 use crate::replica::drop_pace::DropPace;
+use crate::replica::observation::ProtocolMetrics;
 use crate::replica::own_votes::VoteGuard;
 
 /// A replica's state, for status displays.
@@ -134,6 +136,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
     status: watch::Sender<ReplicaStatus>,
+    metrics: Arc<ProtocolMetrics>,
 ) {
     replica.enable_early_proposals();
     replica.enable_chunk_reuse();
@@ -192,6 +195,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             }
         }
         tracker.follow(&replica);
+        metrics.note_highest_believed(replica.highest_believed());
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {
@@ -352,7 +356,7 @@ mod tests {
         };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
-        let task = tokio::spawn(run(replica, Clock::start(), Inbox { outside, own }, outbox, status));
+        let task = tokio::spawn(run(replica, Clock::start(), Inbox { outside, own }, outbox, status, Arc::default()));
 
         let first = disk.recv().await.unwrap();
         assert!(first.records.contains(&Record::Stopped(Regency(1))) && sent.is_empty());
@@ -387,7 +391,7 @@ mod tests {
             orphans: mpsc::channel(1).0,
             vote_guard,
         };
-        run(replica, Clock::start(), Inbox { outside, own }, outbox, status).await;
+        run(replica, Clock::start(), Inbox { outside, own }, outbox, status, Arc::default()).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);

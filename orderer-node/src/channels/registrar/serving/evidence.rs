@@ -133,6 +133,7 @@ fn group_evidence(hosted: &HostedGroup) -> Group {
         members: members.map(|(replica, consenter)| Member { id: consenter.id, presence: presence(replica) }).collect(),
         is_transferring: status.is_transferring,
         delivered: status.delivered,
+        believed: hosted.group.replica.protocol.highest_believed(),
         executed: reports.executed(status.delivered),
         standstill: status.pending_since.map(age).unwrap_or_default().min(undelivered_for),
     }
