@@ -23,6 +23,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub use self::long_chain::Filler;
 pub use self::pruning::{output_of, verify_archive};
 use crate::binary::orderer_node;
+use crate::client::serving;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
@@ -39,6 +40,7 @@ pub struct Network {
     variables: BTreeMap<NodeId, Variables>,
     /// The error that [`Network::judged`] has passed on.
     failure: Option<String>,
+    checks_steps: bool,
     _alone: OwnedMutexGuard<()>,
 }
 
@@ -97,7 +99,8 @@ impl Network {
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { site, folder, keys, nodes, variables, failure: None, _alone: alone })
+        let checks_steps = serving::is_checked_at_every_step();
+        Ok(Self { site, folder, keys, nodes, variables, failure: None, checks_steps, _alone: alone })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -159,6 +162,7 @@ impl Network {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");
         }
+        self.before_step();
         let (config, log) = (self.file(id, "node.toml"), self.file(id, "node.log"));
         let variables = self.variables.entry(id).or_default();
         self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, variables, &config, &log)?);
@@ -191,6 +195,7 @@ impl Network {
     /// # Errors
     /// One had ended by itself.
     pub fn kill_all(&mut self) -> anyhow::Result<()> {
+        self.before_step();
         std::mem::take(&mut self.nodes).into_values().try_for_each(Process::kill)
     }
 
@@ -253,6 +258,7 @@ impl Network {
     /// # Errors
     /// It does not run.
     pub fn take(&mut self, id: NodeId) -> anyhow::Result<Process> {
+        self.before_step();
         self.nodes.remove(&id).with_context(|| format!("node {id} does not run"))
     }
 
@@ -261,6 +267,7 @@ impl Network {
     /// # Errors
     /// It does not run.
     pub fn node(&self, id: NodeId) -> anyhow::Result<&Process> {
+        self.before_step();
         self.nodes.get(&id).with_context(|| format!("node {id} does not run"))
     }
 
@@ -281,6 +288,18 @@ impl Network {
             ensure!(is_open, "node {id} does not open the channel\n{}", process.log_tail());
         }
         Ok(())
+    }
+
+    /// For a test that counts blocks or envelopes: no check of [serving] adds any before the network ends.
+    #[doc(hidden)]
+    pub const fn leave_chain_alone(&mut self) {
+        self.checks_steps = false;
+    }
+
+    fn before_step(&self) {
+        if self.checks_steps {
+            self.site.assert_serving_is_true();
+        }
     }
 
     /// A path in the folder of a node, which has its `node.toml`, and its data folder `data`.

@@ -1,6 +1,8 @@
 //! Checks that a node which says that it serves a channel delivers an envelope.
 //!
-//! Every network of the tests does this when it is dropped, in whatever state its test has left it.
+//! Every network of the tests does this when it is dropped, in whatever state its test has left it. With the variable
+//! `CHECK_SERVING` it does so before every step too. That is no default, because a check lets the network settle, and
+//! many tests take their next step before it has.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,6 +50,12 @@ pub async fn check(
             bail!("{} says that it serves channel {}, and delivers nothing: {last}", endpoint.name(), user.channel());
         }
     }
+}
+
+/// Is every state checked that a test is about to leave?
+#[must_use]
+pub fn is_checked_at_every_step() -> bool {
+    std::env::var_os("CHECK_SERVING").is_some()
 }
 
 /// Runs such checks at the same time from code that cannot wait, such as a destructor. Does nothing during a panic.

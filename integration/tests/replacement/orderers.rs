@@ -55,6 +55,7 @@ pub struct Orderers {
     /// The folder of the `orderer.yaml` that all nodes read.
     sample_file: PathBuf,
     processes: BTreeMap<u16, Process>,
+    checks_steps: bool,
     place: Place,
 }
 

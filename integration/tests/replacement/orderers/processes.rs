@@ -81,6 +81,7 @@ impl Orderers {
 
     /// Starts a node by a command, and that is all.
     pub fn launch(&mut self, id: u16, mut command: Command) {
+        self.before_step();
         command.env_clear().envs(self.environment(id));
         let process = Process::start(&format!("orderer {id}"), &mut command, &self.log(id)).unwrap();
         self.processes.insert(id, process);
@@ -105,11 +106,13 @@ impl Orderers {
 
     /// SIGKILL.
     pub fn kill(&mut self, id: u16) {
+        self.before_step();
         self.processes.remove(&id).unwrap().kill().unwrap();
     }
 
     /// Asks a node to end, which it does in good order.
     pub async fn stop(&mut self, id: u16, signal: Signal) {
+        self.before_step();
         let process = self.processes.remove(&id).unwrap();
         let stopping = move || process.stop(signal, Duration::from_secs(10));
         let status = tokio::task::spawn_blocking(stopping).await.unwrap().unwrap();
@@ -119,6 +122,7 @@ impl Orderers {
 
     /// The process of a node that runs.
     pub fn process(&self, id: u16) -> &Process {
+        self.before_step();
         &self.processes[&id]
     }
 }

@@ -20,6 +20,18 @@ impl Orderers {
         };
         assert_all(|| nodes.iter().map(&at).collect());
     }
+
+    /// For a test that counts blocks or envelopes: no check adds any before the network ends.
+    pub const fn leave_chain_alone(&mut self) {
+        self.checks_steps = false;
+    }
+
+    /// Checks the state that a step is about to end.
+    pub(super) fn before_step(&self) {
+        if self.checks_steps {
+            self.assert_serving_is_true();
+        }
+    }
 }
 
 impl Drop for Orderers {

@@ -42,6 +42,7 @@ impl Orderers {
 
     /// A change of the configuration in this block, as the `channel` tool words it, ready to be sent.
     pub fn update(&self, config_block: &[u8], wish: &[&str]) -> Bytes {
+        self.before_step();
         let (user, msp_id) = self.keys.user();
         administration::ready(config_block, wish, &[self.keys.orderer_administrator()], (&user, msp_id)).unwrap()
     }
