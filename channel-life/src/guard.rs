@@ -6,6 +6,7 @@
 //! ```text
 //! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
 //! changing     a consenter may sign CONFIG envelopes, they fit the batch size, administrators can exist
+//! reach        the nodes that run have the addresses and keys that it names
 //! ```
 //!
 //! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is the
@@ -15,11 +16,11 @@
 mod advice;
 mod certifying;
 mod changing;
+pub mod reach;
 mod roll;
 mod warnings;
 
 use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
-use mod_smart::View;
 use mod_smart::settings::GroupSettings;
 use thiserror::Error;
 
@@ -69,6 +70,7 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;
     certifying::check_migration(&now, &then)?;
+    check_tls_authorities(current, next)?;
     changing::check_writers(&now, &then)?;
     if known.signers.is_listening() {
         certifying::check_known(&now, &then)?;
@@ -77,22 +79,24 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
     Ok(warnings::of_update(&now, &then))
 }
 
+/// Peers that trust no orderer would not get the block that corrects it.
+fn check_tls_authorities(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let is_trusted = |config: &ChannelConfig| config.consenters().iter().any(|it| warnings::has_tls_issuer(config, it));
+    if is_trusted(next) || !is_trusted(current) {
+        return Ok(());
+    }
+    Err(Refusal::Stops(
+        "peers would trust no orderer after it: no orderer organisation would have the TLS authority of any consenter. \
+         Keep that authority until the channel names certificates of another one (`channel update consenter replace \
+         --client-tls --server-tls`)"
+            .to_owned(),
+    ))
+}
+
 /// Whether the verdict on an update could change once more signers are known.
 #[must_use]
 pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
     certifying::check_known(&Roll::call(current, known), &Roll::call(next, known)).is_err()
-}
-
-/// Whether an update gives several consenters other addresses or TLS keys, and the rest are no quorum. Open links hide a
-/// mistake in them until the nodes restart, so the nodes have to show the new ones first.
-#[must_use]
-pub fn relinks_group(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
-    let contact =
-        |it: &Consenter| (it.address(), [&it.client_tls_cert, &it.server_tls_cert].map(|it| it.spki_der().clone()));
-    let before: Vec<_> = current.consenters().iter().map(contact).collect();
-    let staying = Roll::call(next, known).only(|consenter| before.contains(&contact(consenter)));
-    let is_quorum = |view: &View| view.is_quorum(staying.seats.iter().map(|seat| seat.replica).collect());
-    staying.seats.len() + 1 < next.consenters().len() && !staying.view.as_ref().is_none_or(is_quorum)
 }
 
 /// Checks the configuration that a channel is to begin with.

@@ -19,6 +19,8 @@ pub struct MemberReport {
     pub delivered: InstanceId,
     /// The serialized identity by which it signs blocks; empty if it does not say.
     pub signer: Bytes,
+    /// The public key of the TLS certificate with which it dials; empty if it does not say.
+    pub client_key: Bytes,
     /// The channels whose next block it would sign.
     pub channels: BTreeSet<ChannelId>,
 }
@@ -28,6 +30,8 @@ pub struct MemberReport {
 pub struct FrontendReport {
     /// The serialized identity by which it signs blocks; empty if it does not say.
     pub signer: Bytes,
+    /// The public key of the TLS certificate with which it dials; empty if it does not say.
+    pub client_key: Bytes,
     /// The open channels that it does not serve.
     pub unserved: BTreeSet<ChannelId>,
 }
@@ -42,7 +46,7 @@ impl MemberReport {
         let mut writer = Writer::default();
         writer.bool(self.votes);
         writer.u64(self.delivered.0);
-        write(&mut writer, &self.signer, &self.channels);
+        write(&mut writer, [&self.signer, &self.client_key], &self.channels);
         writer.finish()
     }
 
@@ -53,8 +57,8 @@ impl MemberReport {
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
-        let (signer, channels) = read(&mut reader)?;
-        Ok(Self { votes, delivered, signer, channels })
+        let ([signer, client_key], channels) = read(&mut reader)?;
+        Ok(Self { votes, delivered, signer, client_key, channels })
     }
 }
 
@@ -66,7 +70,7 @@ impl FrontendReport {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
-        write(&mut writer, &self.signer, &self.unserved);
+        write(&mut writer, [&self.signer, &self.client_key], &self.unserved);
         writer.finish()
     }
 
@@ -75,7 +79,7 @@ impl FrontendReport {
     /// # Errors
     /// The known fields are malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
-        read(&mut Reader::new(payload)).map(|(signer, unserved)| Self { signer, unserved })
+        read(&mut Reader::new(payload)).map(|([signer, client_key], unserved)| Self { signer, client_key, unserved })
     }
 }
 
@@ -91,24 +95,27 @@ pub fn is_unserved<'a>(
 }
 
 /// Leaves out what exceeds a bound, because a malformed notice would close the link.
-fn write(writer: &mut Writer, signer: &[u8], channels: &BTreeSet<ChannelId>) {
-    writer.bytes(if signer.len() > SIGNER_BYTES_MAX { &[] } else { signer });
+fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<ChannelId>) {
+    for credential in credentials {
+        writer.bytes(if credential.len() > CREDENTIAL_BYTES_MAX { &[] } else { credential });
+    }
     writer.count(channels.len().min(CHANNELS_MAX));
     channels.iter().take(CHANNELS_MAX).for_each(|channel| writer.bytes(channel.as_str().as_bytes()));
 }
 
 /// A name that is none of a channel here is left out: a later release may allow more.
-fn read(reader: &mut Reader) -> Result<(Bytes, BTreeSet<ChannelId>), CodecError> {
-    let signer = reader.bytes()?;
-    if signer.len() > SIGNER_BYTES_MAX {
-        return Err(CodecError::Count(signer.len() as u64));
-    }
+fn read(reader: &mut Reader) -> Result<([Bytes; 2], BTreeSet<ChannelId>), CodecError> {
+    let mut credential = || match reader.bytes()? {
+        long if long.len() > CREDENTIAL_BYTES_MAX => Err(CodecError::Count(long.len() as u64)),
+        credential => Ok(Bytes::copy_from_slice(&credential)),
+    };
+    let credentials = [credential()?, credential()?];
     let names = reader.list(CHANNELS_MAX, 4, Reader::bytes)?;
     let channels = names.iter().filter_map(|name| ChannelId::new(str::from_utf8(name).ok()?).ok());
-    Ok((Bytes::copy_from_slice(&signer), channels.collect()))
+    Ok((credentials, channels.collect()))
 }
 
-const SIGNER_BYTES_MAX: usize = 64 << 10;
+const CREDENTIAL_BYTES_MAX: usize = 64 << 10;
 
 /// More than a process serves.
 const CHANNELS_MAX: usize = 4096;
@@ -128,9 +135,10 @@ mod tests {
             votes: true,
             delivered: InstanceId(7),
             signer: Bytes::from_static(b"me"),
+            client_key: Bytes::from_static(b"k"),
             channels: names(1),
         };
-        let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01\0\0\0\x02c0";
+        let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01k\0\0\0\x01\0\0\0\x02c0";
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(MemberReport::decode([bytes, &b"more"[..]].concat().into()), Ok(report));
         assert!((0..bytes.len()).all(|length| MemberReport::decode(Bytes::from_static(&bytes[..length])).is_err()));
@@ -150,7 +158,11 @@ mod tests {
 
     #[test]
     fn a_report_beyond_the_bounds_is_shortened_and_can_be_read() {
-        let report = FrontendReport { signer: vec![1; SIGNER_BYTES_MAX + 1].into(), unserved: names(CHANNELS_MAX + 1) };
+        let report = FrontendReport {
+            signer: vec![1; CREDENTIAL_BYTES_MAX + 1].into(),
+            unserved: names(CHANNELS_MAX + 1),
+            ..Default::default()
+        };
         let read = FrontendReport::decode(report.encode()).unwrap();
         assert_eq!((read.signer.len(), read.unserved.len()), (0, CHANNELS_MAX));
     }

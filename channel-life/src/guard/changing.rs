@@ -193,8 +193,8 @@ fn governing<'a>(policies: &'a PolicyTree, group: &str, mod_policy: &str) -> Opt
 pub(super) const READERS: &str = "Readers";
 pub(super) const WRITERS: &str = "Writers";
 
-const NAME_WHAT_EXISTS: &str =
-    "name only MSPs of the channel, valid identities, and roles for which the MSP has node OUs";
+const NAME_WHAT_EXISTS: &str = "name only MSPs of the channel, valid identities, roles for which the MSP has node OUs, and no more \
+     administrators than an MSP without them lists";
 
 /// A signature with its certificate and its share of the headers. Those of `cryptogen` take half of it.
 const SIGNATURE_BYTES: usize = 2048;

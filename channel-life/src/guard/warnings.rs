@@ -103,7 +103,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     warnings
 }
 
-fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
+pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
     let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
     msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))
 }

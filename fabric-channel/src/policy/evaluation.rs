@@ -91,8 +91,8 @@ impl Policy {
 pub struct SignaturePolicy {
     rule: Rule,
     principals: Vec<Principal>,
-    /// For each principal, whether the MSPs allow an identity that satisfies it.
-    possible: Vec<bool>,
+    /// For each principal, how many identities the MSPs allow that satisfy it, at the most.
+    holders_max: Vec<usize>,
 }
 
 /// A node of the tree.
@@ -125,13 +125,13 @@ impl SignaturePolicy {
         let rule = envelope.rule.as_ref().ok_or(PolicyError::EmptyRule)?;
         let rule = Rule::compile(rule, envelope.identities.len(), 0)?;
         let principals: Vec<_> = envelope.identities.iter().map(|it| Principal::compile(it, msps)).collect();
-        let possible = principals.iter().zip(&envelope.identities).map(|(it, written)| it.is_possible(written, msps));
-        Ok(Self { rule, possible: possible.collect(), principals })
+        let holders = principals.iter().zip(&envelope.identities).map(|(it, written)| it.holders_max(written, msps));
+        Ok(Self { rule, holders_max: holders.collect(), principals })
     }
 
-    /// Whether the MSPs allow an identity that satisfies the principal with this index.
-    pub(crate) fn is_possible(&self, principal: usize) -> bool {
-        self.possible[principal]
+    /// How many identities the MSPs allow that satisfy the principal with this index, at the most.
+    pub(crate) fn holders_max(&self, principal: usize) -> usize {
+        self.holders_max[principal]
     }
 
     pub(crate) const fn rule(&self) -> &Rule {

@@ -84,30 +84,33 @@ impl Principal {
         compiled.unwrap_or(Self::Never)
     }
 
-    /// False if no identity can satisfy this principal, whatever the authorities issue. It was compiled from `written`.
-    pub(crate) fn is_possible(&self, written: &MspPrincipal, msps: &Msps) -> bool {
+    /// How many identities can satisfy this principal at the most, whatever the authorities issue. It was compiled from
+    /// `written`.
+    pub(crate) fn holders_max(&self, written: &MspPrincipal, msps: &Msps) -> usize {
         match self {
-            Self::Identity(_) => msps.deserialise(&written.principal).is_ok_and(|named| named.roles().member),
-            _ => self.has_its_role(msps),
+            Self::Identity(_) => msps.deserialise(&written.principal).is_ok_and(|named| named.roles().member).into(),
+            _ => self.holders_of_its_role(msps),
         }
     }
 
-    fn has_its_role(&self, msps: &Msps) -> bool {
+    fn holders_of_its_role(&self, msps: &Msps) -> usize {
+        let any_if = |is_possible: bool| if is_possible { usize::MAX } else { 0 };
         match self {
-            Self::Role { msp_id, role } => msps.msp(msp_id).is_some_and(|msp| {
+            Self::Role { msp_id, role } => msps.msp(msp_id).map_or(0, |msp| {
                 let marked = msp.node_ous().marked();
                 match role {
-                    Role::Member => true,
-                    Role::Admin => marked.admin || !msp.admins().is_empty(),
-                    Role::Client => marked.client,
-                    Role::Peer => marked.peer,
-                    Role::Orderer => marked.orderer,
+                    Role::Member => usize::MAX,
+                    Role::Admin => any_if(marked.admin).max(msp.admins().len()),
+                    Role::Client => any_if(marked.client),
+                    Role::Peer => any_if(marked.peer),
+                    Role::Orderer => any_if(marked.orderer),
                 }
             }),
-            Self::OrganizationalUnit { msp_id, .. } => msps.msp(msp_id).is_some(),
-            Self::All(parts) => parts.iter().all(|part| part.has_its_role(msps)),
-            Self::Identity(_) | Self::Nominal => true,
-            Self::Never => false,
+            Self::OrganizationalUnit { msp_id, .. } => any_if(msps.msp(msp_id).is_some()),
+            Self::All(parts) => parts.iter().map(|part| part.holders_of_its_role(msps)).min().unwrap_or(usize::MAX),
+            Self::Identity(_) => 1,
+            Self::Nominal => usize::MAX,
+            Self::Never => 0,
         }
     }
 

@@ -3,8 +3,11 @@
 //! The answers err towards yes, so a no is certain. From level 5 on they decide whether an update is executed, and all
 //! members must agree on that. So any change of them needs a new level.
 
+use std::collections::BTreeMap;
+
 use crate::msp::identity::Identity;
 use crate::policy::evaluation::{Policy, Rule, SignaturePolicy, sum_of_smallest};
+use crate::policy::principal::{Principal, Role};
 
 impl Policy {
     /// A lower bound on how many signers must join these distinct ones to satisfy the policy, if they may be any
@@ -53,14 +56,14 @@ fn lacking(
             let principal = &policy.principals()[*index];
             let fits = |(signer, is_used): &(&Identity, &mut bool)| !**is_used && principal.is_satisfied_by(signer);
             let Some((_, is_used)) = signers.iter().zip(used).find(fits) else {
-                return (policy.is_possible(*index) && principal.admits_msp(is_among)).then_some(1);
+                return (policy.holders_max(*index) > 0 && principal.admits_msp(is_among)).then_some(1);
             };
             *is_used = true;
             Some(0)
         }
         Rule::NOutOf { n, rules } => {
             let before = used.to_vec();
-            let parts = rules.iter().filter_map(|rule| lacking(policy, rule, signers, used, is_among));
+            let parts = within_holders(policy, rules).filter_map(|rule| lacking(policy, rule, signers, used, is_among));
             let sum = sum_of_smallest(usize::try_from(*n).unwrap_or(0), parts);
             // Its signers may be of more use to another rule.
             if sum != Some(0) {
@@ -69,4 +72,21 @@ fn lacking(
             sum
         }
     }
+}
+
+/// The rules without those that ask for a principal more often than it has holders. A signer counts once.
+fn within_holders<'a>(policy: &'a SignaturePolicy, rules: &'a [Rule]) -> impl Iterator<Item = &'a Rule> {
+    let mut asked = BTreeMap::new();
+    rules.iter().filter(move |rule| {
+        let Rule::SignedBy(index) = rule else { return true };
+        // A policy may list one principal many times.
+        let (msp_id, identity) = match &policy.principals()[*index] {
+            Principal::Role { msp_id, role: Role::Admin } => (Some(msp_id), None),
+            Principal::Identity(key) => (None, Some(key)),
+            _ => return true,
+        };
+        let times = asked.entry((msp_id, identity)).or_insert(0);
+        *times += 1;
+        *times <= policy.holders_max(*index)
+    })
 }

@@ -133,7 +133,7 @@ fn wrap_update_with(
     for warning in warnings.into_iter().chain(guard::of_authors(config, &next, authors)) {
         tracing::warn!("channel {}: after the update to {}: {warning}", config.channel_id(), changes(&change));
     }
-    let needs_dialling = !consenter_set::is_same(config, &next) || guard::relinks_group(config, &next, known);
+    let needs_dialling = !consenter_set::is_same(config, &next) || guard::reach::needs_sightings(config, &next);
     Ok(WrappedUpdate {
         sequence: config.sequence(),
         config: wrapped,

@@ -39,7 +39,7 @@ use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 use crate::links::node_link::{NodeLink, Transport};
 use crate::links::quorum_watch::{Linked, QuorumWatch};
-use crate::links::reach::reach;
+use crate::links::reach::Lookout;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
 
@@ -276,9 +276,10 @@ impl FrontendHandle {
         }
     }
 
-    /// The members that there is a session with.
-    fn connected(&self) -> Vec<ReplicaId> {
-        self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
+    /// Notes the TLS client key that a member has reported to the node in this process.
+    #[doc(hidden)]
+    pub fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
+        self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
     /// Does it serve any channel?
@@ -398,11 +399,10 @@ impl Submit for FrontendHandle {
         let (frontend, channel) = (self.clone(), channel.clone());
         Box::pin(async move {
             let running = &frontend.0;
-            let (connected, identity) = (frontend.connected(), &running.identity);
             let directory = running.directory.upgrade();
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
-            let reach = reach(&running.group, &connected, &directory, identity, &next).await;
-            reach.map_err(|error| error.to_string()).and_then(|reach| reach.check()).map_err(|why| {
+            let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
+            Lookout { group, nodes, directory: &directory, identity }.check(&next).await.map_err(|why| {
                 let why = format!("error applying config update to existing channel '{channel}': {why}");
                 SubmitError::Refused(why)
             })

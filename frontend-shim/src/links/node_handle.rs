@@ -30,6 +30,9 @@ pub(crate) struct NodeHandle {
     has_heartbeat: AtomicBool,
     /// Does the node take hints in this session?
     cooperates: AtomicBool,
+    is_in_process: AtomicBool,
+    /// The TLS key with which the node says that it dials.
+    client_key: ArcSwapOption<Bytes>,
 }
 
 /// The frame was not taken: there is no session, or too much waits already.
@@ -50,6 +53,8 @@ impl NodeHandle {
             is_asked: AtomicBool::new(false),
             has_heartbeat: AtomicBool::new(false),
             cooperates: AtomicBool::new(false),
+            is_in_process: AtomicBool::new(false),
+            client_key: ArcSwapOption::empty(),
         }
     }
 
@@ -78,6 +83,23 @@ impl NodeHandle {
 
     pub(crate) fn cooperates(&self) -> bool {
         self.cooperates.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_in_process(&self) {
+        self.is_in_process.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.is_in_process.load(Ordering::Relaxed)
+    }
+
+    /// An empty key is that of a node which does not say.
+    pub(crate) fn note_client_key(&self, key: &Bytes) {
+        self.client_key.store((!key.is_empty()).then(|| Arc::new(key.clone())));
+    }
+
+    pub(crate) fn client_key(&self) -> Option<Bytes> {
+        self.client_key.load().as_deref().cloned()
     }
 
     pub(crate) fn on_heartbeat(&self) {
@@ -119,6 +141,7 @@ impl NodeHandle {
 
     pub(crate) fn close(&self) {
         self.outbox.store(None);
+        self.client_key.store(None);
         self.has_heartbeat.store(false, Ordering::Relaxed);
         self.cooperates.store(false, Ordering::Relaxed);
         self.record.connected.store(false, Ordering::Relaxed);

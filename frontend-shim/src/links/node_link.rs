@@ -97,7 +97,10 @@ impl NodeLink {
         let stop = self.stop.clone();
         let keeping = async {
             match transport {
-                Transport::InProcess(stream) => self.on_ended(&self.session(stream, None).await, &mut None),
+                Transport::InProcess(stream) => {
+                    self.node.note_in_process();
+                    self.on_ended(&self.session(stream, None).await, &mut None);
+                }
                 Transport::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
             }
         };
@@ -213,7 +216,9 @@ impl NodeLink {
                 }
             }
             FrontendReport::KIND => {
-                self.subscriptions.on_report(&self.node, Some(FrontendReport::decode(frame.payload)?));
+                let report = FrontendReport::decode(frame.payload)?;
+                self.node.note_client_key(&report.client_key);
+                self.subscriptions.on_report(&self.node, Some(report));
             }
             COOPERATES => self.node.on_cooperates(),
             FIRST_NOTICE.. => {}

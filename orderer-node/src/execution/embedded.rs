@@ -107,6 +107,11 @@ impl EmbeddedFrontend {
         self.0.set_resting(is_resting);
     }
 
+    /// See [`FrontendHandle::note_client_key`].
+    pub(crate) fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
+        self.0.note_client_key(member, key);
+    }
+
     /// Ends its tasks and links.
     pub(crate) async fn stop(&self) {
         self.0.stop().await;

@@ -52,6 +52,11 @@ impl BodyValidator {
         self.rules.borrow().level()
     }
 
+    /// The configurations of the channels that are open in the group's state, joined here or not.
+    pub(crate) fn open_channels(&self) -> Arc<Configurations> {
+        Arc::clone(&self.configurations.borrow())
+    }
+
     /// May our replica hold this body?
     ///
     /// # Errors

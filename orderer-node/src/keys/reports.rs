@@ -80,6 +80,16 @@ impl Reports {
         }
     }
 
+    /// The latest report of each member that has sent one over its present or last link.
+    pub(crate) fn all(&self, me: ReplicaId) -> Vec<(ReplicaId, Arc<MemberReport>)> {
+        let heard = self.heard();
+        let others = heard.iter().filter_map(|(member, heard)| match heard {
+            Heard::Report(report) => Some((*member, Arc::clone(report))),
+            Heard::NothingSince(_) => None,
+        });
+        others.chain([(me, self.own())]).collect()
+    }
+
     /// None after a restore, which brings the state to where the replica is.
     pub(crate) fn note_executed(&self, instance: Option<InstanceId>) {
         self.executed.store(instance.map_or(u64::MAX, |instance| instance.0), Ordering::Relaxed);

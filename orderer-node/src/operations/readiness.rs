@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, OrderingReport, ServiceReport};
+use super::status::{GroupReport, OMISSIONS, OrderingReport, ServiceReport};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
@@ -67,7 +67,8 @@ impl Question {
             (Self::All, _) if snapshot.channels.is_empty() => {
                 parts.push(not_joined("channels".to_owned(), "no channel is joined"));
             }
-            (Self::Any | Self::All, _) => {}
+            (Self::All, _) => add_omissions(&mut parts, snapshot),
+            (Self::Any, None) => {}
             (Self::Channels(names), _) => {
                 let part = |name: String| {
                     let found = parts.iter().find(|part| part.component == name).cloned();
@@ -99,6 +100,21 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
         Component::new(format!("channel {name}"), Vec::from_iter(reason))
     });
     machine(snapshot).into_iter().chain(groups).chain(channels).collect()
+}
+
+/// They keep no client away, but an operator from the next node.
+fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
+    let section = snapshot.node.client_side.sections.get(OMISSIONS);
+    for (channel, omission) in
+        section.and_then(|it| BTreeMap::<String, String>::deserialize(it).ok()).unwrap_or_default()
+    {
+        let part = Component::new(format!("channel {channel}"), vec![omission]);
+        match parts.iter_mut().find(|known| known.component == part.component) {
+            Some(known) if known.ready => *known = part,
+            Some(_) => {}
+            None => parts.push(part),
+        }
+    }
 }
 
 /// A node that is still returning is kept from clients, so that a rolling restart waits for it.

@@ -15,6 +15,7 @@ mod round_trips;
 mod service;
 mod text;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use frontend_shim::channels::Channels;
@@ -64,7 +65,13 @@ impl NodeStatus {
         }
         let services: Vec<_> = self.registrar.services().iter().map(ServiceReport::of).collect();
         section(&mut client_side.sections, ServiceReport::SECTION, &services);
-        let warnings = self.registrar.warnings();
+        let omissions: BTreeMap<_, _> =
+            self.registrar.omissions().into_iter().map(|(id, it)| (id.to_string(), it)).collect();
+        let mut warnings = self.registrar.warnings();
+        warnings.extend(omissions.iter().map(|(id, omission)| format!("channel {id}: {omission}")));
+        if !omissions.is_empty() {
+            section(&mut client_side.sections, OMISSIONS, &omissions);
+        }
         if !warnings.is_empty() {
             section(&mut client_side.sections, "warnings", &warnings);
         }
@@ -110,3 +117,6 @@ impl GroupReport {
         }
     }
 }
+
+/// The section that says, by channel, what an operator has still to do.
+pub(super) const OMISSIONS: &str = "omissions";

@@ -200,6 +200,23 @@ async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_until_it_is_remov
     orderers.wait_until_ready(1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_lacks_one_of_its_channels_holds_up_a_runbook_until_that_is_removed_everywhere() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.join_other().await;
+    orderers.wait_until_ready(1).await;
+    // As after a restore from a backup that is older than the channel.
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    let is_told = async || Ok(get(orderers.operations(1), "/readyz?all").await.text().contains("has not joined it"));
+    wait_until("the channel is missed", is_told).await.unwrap();
+    assert_eq!(orderers.readyz(1, ["", "?all"]).await, [200, 503]);
+    for id in 2..=4 {
+        assert_eq!(delete(orderers.admin(id), OTHER).await.status, 204);
+    }
+    orderers.wait_until_ready(1).await;
+}
+
 impl Orderers {
     /// Joins a second channel of the same nodes, and gives its user.
     async fn join_other(&self) -> EnvelopeFactory {

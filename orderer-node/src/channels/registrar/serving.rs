@@ -5,6 +5,7 @@
 
 mod evidence;
 mod info;
+mod omissions;
 mod reporting;
 
 use std::collections::BTreeMap;

@@ -50,6 +50,41 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_names_it() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    let none = ConsenterEdit::default;
+    let client_key = |at: usize| ConsenterEdit { client_tls_cert_pem: Some(model.nodes[at].tls.clone()), ..none() };
+    let identity = |at: usize| ConsenterEdit { identity_pem: Some(model.nodes[at].signs_as.pem.clone()), ..none() };
+    let (client_keys, identities) = ([4, 5].map(client_key), [4, 5].map(identity));
+    let right = client_key(3);
+
+    put_in_force(&orderers, &mut model, |tree| replace(tree, 4, &client_keys[0])).await;
+    let ready = get(orderers.operations(4), "/readyz?all").await;
+    assert!(ready.status == 503 && ready.text().contains("the TLS client key of this node"), "{}", ready.text());
+    assert_eq!(get(orderers.operations(4), "/readyz").await.status, 200);
+    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &client_keys[1])).await;
+    assert!(why.contains(&format!("{} (its node has another TLS client key)", orderers.address(4))), "{why}");
+
+    let update = model.update(&model.config, |tree| {
+        replace(tree, 4, &right);
+        replace(tree, 4, &identities[0]);
+    });
+    let update = update.unwrap();
+    assert_eq!(send(&orderers, &update.envelope).await.0, Status::Success);
+    model.config = update.next;
+    orderers.wait_for_relation(4, "follower", "active").await;
+    orderers.wait_until_ready(1).await;
+    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &identities[1])).await;
+    assert!(why.contains("another enrolment key") && why.contains("is not in the present group"), "{why}");
+    orderers.check_chain_at(&[1, 2, 3], &orderers.order(1, 5).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_renewals() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let mut model = Model::of(&orderers.keys, &orderers.genesis);

@@ -8,11 +8,13 @@ use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
 use fabric_proto::Envelope;
 use fabric_proto::common::implicit_meta_policy::Rule;
-use fabric_proto::msp::msp_role::MspRoleType::{Member, Orderer};
+use fabric_proto::msp::msp_role::MspRoleType::{Admin, Member, Orderer};
 use integration::material::ORDERER_MSP_ID;
 use mod_smart::settings::GroupSettings;
 
-use super::edits::{FIRST, add_organization, advised, edit_msp, group, implicit, make_raft, out_of, set_policy};
+use super::edits::{
+    FIRST, add_organization, advised, drop_node_ous, edit_msp, group, implicit, make_raft, out_of, set_policy,
+};
 use super::model::{Kind, Model, SECOND};
 
 #[test]
@@ -128,6 +130,33 @@ fn nobody_may_be_left_without_the_right_to_read_or_the_room_for_an_update() {
     let named = why.split_once("absolute_max_bytes to ").unwrap().1.split_once(' ').unwrap().0.parse().unwrap();
     let next = model.edited(|tree| limit(named).apply(tree).unwrap());
     assert_eq!((guard::check_rule(&model.config, &next), model.works(&next)), (Ok(()), Ok(())));
+}
+
+#[test]
+fn a_policy_may_ask_for_no_more_administrators_than_a_closed_list_has() {
+    let model = Model::new(Kind::Raft);
+    let asking = |n| {
+        model.edited(|tree| {
+            drop_node_ous(group(tree, &FIRST), &model.administrators[0].pem);
+            set_policy(group(tree, &["Orderer"]), "BlockValidation", out_of(3, &[(ORDERER_MSP_ID, Member); 4]));
+            set_policy(group(tree, &["Orderer"]), "Admins", out_of(n, &[(ORDERER_MSP_ID, Admin); 2]));
+        })
+    };
+    assert_eq!(guard::check_rule(&model.config, &asking(1)), Ok(()));
+    let why = stops(guard::check_rule(&model.config, &asking(2)));
+    assert!(why.contains("a policy that nobody can satisfy"), "{why}");
+}
+
+#[test]
+fn the_last_tls_authority_of_the_consenters_stays() {
+    let model = Model::new(Kind::Bft);
+    let next = model.edited(|tree| {
+        for organization in group(tree, &["Orderer"]).groups.values_mut() {
+            edit_msp(organization, |msp| msp.tls_root_certs.clear());
+        }
+    });
+    let why = stops(model.judge(&next, &model.all_signers()));
+    assert!(why.contains("peers would trust no orderer"), "{why}");
 }
 
 #[test]

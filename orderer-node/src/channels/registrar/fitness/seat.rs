@@ -37,6 +37,11 @@ impl TlsKeys {
         Self { client_key: client.spki().ok(), client, server_key: server_key.map(Spki::from_der) }
     }
 
+    /// Empty if it is not known.
+    pub(in crate::channels::registrar) fn client_key(&self) -> Bytes {
+        self.client_key.as_ref().map(|key| key.der().clone()).unwrap_or_default()
+    }
+
     /// Which TLS key of this node is not the one that the configuration gives it, if any.
     pub(super) fn mismatch(&self, us: &Consenter) -> Option<String> {
         let differs = |key: &Option<Spki>, named: &Certificate| key.is_some() && !is_key_of(key, named);
@@ -49,7 +54,7 @@ impl TlsKeys {
         };
         Some(format!(
             "the TLS {what} key of this node is not the one that the channel names for consenter {}, so the others \
-             refuse its links: correct {setting}, or name the new certificate in a config update",
+             refuse its new links: correct {setting} and restart it, or name its certificate in a config update",
             us.id
         ))
     }

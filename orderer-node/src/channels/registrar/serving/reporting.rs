@@ -19,8 +19,13 @@ impl Inner {
             votes: !status.is_silent,
             delivered: status.delivered,
             signer: self.keys.identity.serialised().clone(),
+            client_key: self.tls_keys.client_key(),
             channels: channels.map(|(id, _)| id.clone()).collect(),
         });
+        let Some(frontend) = &hosted.frontend else { return };
+        for (member, report) in host.keyring.reports().all(hosted.me) {
+            frontend.note_client_key(member, &report.client_key);
+        }
     }
 }
 
@@ -34,6 +39,7 @@ impl Round<'_> {
         });
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.inner.keys.identity.serialised().clone(),
+            client_key: self.inner.tls_keys.client_key(),
             unserved: unserved.map(|(id, _)| id.clone()).collect(),
         });
     }

@@ -1,0 +1,37 @@
+//! Finds the steps that an operator has left out, and that no verdict shows.
+//!
+//! The channel goes on without them, but its group tolerates one fault less. So `/readyz?all` fails until they are taken.
+
+use std::collections::BTreeMap;
+
+use fabric_proto::ChannelId;
+
+use crate::channels::registrar::{HostedGroup, Inner, Registrar};
+
+impl Registrar {
+    /// What is still to be done for each channel, with the remedy.
+    pub(crate) fn omissions(&self) -> BTreeMap<ChannelId, String> {
+        self.0.hosting.list().iter().flat_map(|hosted| self.0.omissions_in(hosted)).collect()
+    }
+}
+
+impl Inner {
+    fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
+        let host = &hosted.group.sessions;
+        let (open, reports) = (host.validator.open_channels(), host.keyring.reports().all(hosted.me));
+        let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
+        let omissions = ours.filter_map(|(id, config)| {
+            if host.channels.get(id).is_some() {
+                return Some((id.clone(), self.link_fault(config.consenters().get(hosted.me.index())?)?));
+            }
+            // A channel that was removed everywhere stays open in the group's state.
+            let keepers = reports.iter().filter(|(_, report)| report.channels.contains(id));
+            let lives = host.view.is_believable(keepers.map(|(member, _)| *member).collect());
+            (lives && !self.entries().contains_key(id)).then(|| (id.clone(), NOT_JOINED.to_owned()))
+        });
+        omissions.collect()
+    }
+}
+
+const NOT_JOINED: &str = "this node is one of its consenters, but has not joined it: join it with the newest config block \
+                          (docs/channels.md#osnadmin)";
