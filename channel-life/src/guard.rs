@@ -6,6 +6,7 @@
 //! ```text
 //! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
 //! changing     a consenter may sign CONFIG envelopes, they fit the batch size, administrators can exist
+//! peers        some orderer has an endpoint, and a TLS authority that peers trust
 //! reach        the nodes that run have the addresses and keys that it names
 //! ```
 //!
@@ -16,6 +17,7 @@
 mod advice;
 mod certifying;
 mod changing;
+mod peers;
 pub mod reach;
 mod roll;
 mod warnings;
@@ -58,7 +60,8 @@ pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), R
     let (now, then) = (Roll::plain(current, &nobody), Roll::plain(next, &nobody));
     certifying::check_update(&now, &then)?;
     changing::check_writers(&now, &then)?;
-    changing::check_update(current, next)
+    changing::check_update(current, next)?;
+    peers::check_update(current, next)
 }
 
 /// Checks an update before it is ordered, and returns what its administrators should know. It includes [`check_rule`].
@@ -70,27 +73,12 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;
     certifying::check_migration(&now, &then)?;
-    check_tls_authorities(current, next)?;
     changing::check_writers(&now, &then)?;
     if known.signers.is_listening() {
         certifying::check_known(&now, &then)?;
         changing::check_known(&now, &then)?;
     }
     Ok(warnings::of_update(&now, &then))
-}
-
-/// Peers that trust no orderer would not get the block that corrects it.
-fn check_tls_authorities(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let is_trusted = |config: &ChannelConfig| config.consenters().iter().any(|it| warnings::has_tls_issuer(config, it));
-    if is_trusted(next) || !is_trusted(current) {
-        return Ok(());
-    }
-    Err(Refusal::Stops(
-        "peers would trust no orderer after it: no orderer organisation would have the TLS authority of any consenter. \
-         Keep that authority until the channel names certificates of another one (`channel update consenter replace \
-         --client-tls --server-tls`)"
-            .to_owned(),
-    ))
 }
 
 /// Whether the verdict on an update could change once more signers are known.
@@ -102,8 +90,8 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// The first of its [`flaws`]. Readers or Writers that only several signers together satisfy remain a warning, as in
-/// earlier releases.
+/// The first of its [`flaws`]. Those that cut peers off remain a warning, and so do Readers or Writers that only several
+/// signers together satisfy, as in earlier releases.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
     flaws_among(config, known, &is_hopeless).into_iter().next().map_or(Ok(()), Err)
@@ -113,7 +101,7 @@ pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), Str
 /// work, and may have been repaired by a later block.
 #[must_use]
 pub fn flaws(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
-    flaws_among(config, known, &|_| true)
+    flaws_among(config, known, &|_| true).into_iter().chain(peers::flaws(config)).collect()
 }
 
 /// `counts` says whether a policy Readers or Writers that no single signer satisfies is among them.
@@ -121,8 +109,9 @@ fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy
     let metadata = check_raft_metadata(config).err().map(|why| {
         format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
     });
-    let certifying = certifying::flaw(&Roll::call(config, known)).map(|why| format!("no block can be valid: {why}"));
-    metadata.into_iter().chain(certifying).chain(changing::flaws(config, counts)).collect()
+    let roll = Roll::call(config, known);
+    let certifying = certifying::flaw(&roll).map(|why| format!("no block can be valid: {why}"));
+    metadata.into_iter().chain(certifying).chain(changing::flaws(&roll, counts)).collect()
 }
 
 /// What costs a channel fault tolerance: each consenter whose signature does not count, and what follows from that.

@@ -40,6 +40,7 @@ const BRIEF: Duration = Duration::from_millis(500);
 pub struct Judge {
     /// Has the node had the channel since its start, and done no work for it yet?
     is_returning: bool,
+    has_served: bool,
     progress: Option<Progress>,
     group: Option<GroupId>,
     /// When the move began that clients are waiting for.
@@ -60,6 +61,7 @@ impl Judge {
     pub fn joined(now: Duration) -> Self {
         Self {
             is_returning: false,
+            has_served: false,
             progress: None,
             group: None,
             moving_since: None,
@@ -109,6 +111,7 @@ impl Judge {
         let is_lasting =
             now.saturating_sub(self.reason_since) >= BRIEF && self.verdict.reason() != Some(Reason::NotOpen);
         self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
+        self.has_served |= self.verdict == Verdict::Serving;
         self.is_returning &= !self.verdict.is_well();
         &self.verdict
     }
@@ -121,6 +124,12 @@ impl Judge {
         let ends_by_itself = matches!(reason, Reason::NotVoting | Reason::Behind | Reason::Fetching);
         let advances = *reason != Reason::NoSource && now.saturating_sub(self.advanced_at) <= OVERDUE;
         self.is_returning && (ends_by_itself || advances)
+    }
+
+    /// Has the node served the channel at some time since its start or the join?
+    #[must_use]
+    pub const fn has_served(&self) -> bool {
+        self.has_served
     }
 
     /// For how long readers have waited here for blocks that another orderer may have. A lost quorum is left out: for

@@ -29,13 +29,16 @@ pub(super) fn check_writers(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refus
     if satisfies(then, WRITERS) || !satisfies(now, WRITERS) {
         return Ok(());
     }
-    let (path, policy) = access(then.config, WRITERS);
-    Err(Refusal::Stops(format!(
-        "the channel could not be changed again after it: an orderer signs the result of each update, and no consenter \
-         would have a valid identity that satisfies the policy {path}, {}: keep the orderers in that policy, or first \
-         give them such identities",
+    Err(Refusal::Stops(format!("the channel could not be changed again after it: {}", no_writer(then.config))))
+}
+
+fn no_writer(config: &ChannelConfig) -> String {
+    let (path, policy) = access(config, WRITERS);
+    format!(
+        "an orderer signs the result of each update, and no consenter has a valid identity that satisfies the policy \
+         {path}, {}: keep the orderers in that policy, or first give them such identities",
         policy.map_or_else(|| "which is missing".to_owned(), describe)
-    )))
+    )
 }
 
 /// Refuses for now an update that concerns the writers, if only a consenter whose identity is unknown may be one.
@@ -50,10 +53,13 @@ pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal
 }
 
 /// Why it can never be changed.
-pub(super) fn flaws(config: &ChannelConfig, counts: &dyn Fn(&Policy) -> bool) -> impl Iterator<Item = String> {
+pub(super) fn flaws(roll: &Roll<'_>, counts: &dyn Fn(&Policy) -> bool) -> impl Iterator<Item = String> {
+    let config = roll.config;
+    // On type etcdraft the nodes can be given other identities without an update.
+    let unwritable = || (roll.is_bft() && !satisfies(roll, WRITERS)).then(|| no_writer(config));
     let closed = |name| closed(config, name).filter(|_| access(config, name).1.is_none_or(counts));
     let frozen = frozen(config, None, Scope::Channel);
-    let all = [frozen, closed(WRITERS), closed(READERS), cramped(config)];
+    let all = [frozen, closed(WRITERS).or_else(unwritable), closed(READERS), cramped(config)];
     all.into_iter().flatten().map(|why| format!("the channel cannot be changed: {why}"))
 }
 

@@ -6,6 +6,7 @@ use fabric_channel::update::ElementKey;
 use fabric_channel::{ChannelConfig, Consenter, Identity, name_consenters};
 
 use super::changing::{self, READERS, Scope, WRITERS};
+use super::peers::has_tls_issuer;
 use super::roll::{Roll, name, validate};
 
 /// Who has made an update, and when.
@@ -87,11 +88,6 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
             name_consenters(&newcomers)
         ));
     }
-    if changing::satisfies(now, READERS) && !changing::satisfies(then, READERS) {
-        let (path, _) = changing::access(then.config, READERS);
-        warnings
-            .push(format!("no consenter satisfies {path}, so no node with such an identity can follow the channel"));
-    }
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
     let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
     warnings.extend(strangers.map(|consenter| {
@@ -101,11 +97,6 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
-}
-
-pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
-    let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
-    msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))
 }
 
 pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
@@ -119,6 +110,13 @@ pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
         format!("consenters {first} and {second} sign with one identity, which counts once: give each node its own")
     }));
     warnings.extend(margin(roll));
+    if !changing::satisfies(roll, READERS) {
+        let (path, _) = changing::access(roll.config, READERS);
+        warnings.push(format!(
+            "no consenter satisfies {path}, so no node can fetch blocks to follow the channel, to repair its ledger or to \
+             return from a lost disk: add the orderers to that policy"
+        ));
+    }
     warnings
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fabric_channel::ChannelConfig;
-use mod_smart::{ReplicaId, Voters};
+use mod_smart::{InstanceId, ReplicaId, Voters};
 
 use super::OVERDUE;
 use super::evidence::{Consenter, Group, Heights, Presence};
@@ -25,6 +25,9 @@ pub(super) struct Progress {
     storage: Lag,
     /// The certificates, behind the ledger.
     certificates: Lag,
+    /// Since when requests have waited behind this delivered instance. The replica's own clock cannot tell: it pauses
+    /// while the disk hangs.
+    waiting: Option<(Duration, InstanceId)>,
     /// Evaluating a policy is too slow for every judgement of every channel.
     signing: Option<Signing>,
 }
@@ -40,7 +43,7 @@ struct Signing {
 impl Progress {
     /// The instances and members of another group have nothing to do with those before.
     pub(super) fn on_new_group(&mut self) {
-        (self.execution, self.signing) = (Lag::default(), None);
+        (self.execution, self.waiting, self.signing) = (Lag::default(), None, None);
     }
 
     /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
@@ -55,6 +58,7 @@ impl Progress {
         let is_ledger_behind = self.storage.is_behind(now, cut, stored);
         let is_uncertified = self.certificates.is_behind(now, stored, certified);
         let is_behind = self.is_execution_behind(now, consenter.group);
+        let is_still = self.is_still(now, consenter.group);
         let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));
         let when = |holds: bool, reason: Reason| holds.then(|| Obstacle::from(reason));
         let missing = |reason| {
@@ -74,11 +78,18 @@ impl Progress {
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
             .or_else(|| when(!consenter.is_open || is_ledger_ahead, Reason::NotOpen))
             .or_else(|| self.not_signing(group, consenter))
-            .or_else(|| when(group.standstill > OVERDUE, Reason::Standstill))
+            .or_else(|| when(is_still, Reason::Standstill))
             .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
             .or_else(|| when(is_uncertified, Reason::NotCertified))
             .or_else(|| when(consenter.has_moved, Reason::Moving))
             .or_else(|| given(Reason::NoRoom, &consenter.room_fault))
+    }
+
+    /// Have requests waited for too long while nothing was delivered?
+    fn is_still(&mut self, now: Duration, group: Option<&Group>) -> bool {
+        let behind = group.filter(|group| group.has_pending).map(|group| group.delivered);
+        self.waiting = behind.map(|it| self.waiting.filter(|(_, known)| *known == it).unwrap_or((now, it)));
+        self.waiting.is_some_and(|(since, _)| now.saturating_sub(since) > OVERDUE)
     }
 
     /// Without a quorum the node does not know how far the group is, and has to show again that it keeps up.

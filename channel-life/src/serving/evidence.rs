@@ -1,7 +1,6 @@
 //! What a node knows about one of its channels at one moment.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fabric_channel::ChannelConfig;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View};
@@ -99,8 +98,8 @@ pub struct Group {
     pub believed: InstanceId,
     /// The last instance that it has executed.
     pub executed: InstanceId,
-    /// For how long requests have waited while nothing was delivered.
-    pub standstill: Duration,
+    /// Does its replica hold requests that are not ordered yet?
+    pub has_pending: bool,
 }
 
 /// A member of a group.

@@ -38,7 +38,7 @@ impl World {
             delivered,
             believed: delivered,
             executed: delivered,
-            standstill: Duration::ZERO,
+            has_pending: false,
         };
         let heights = Heights { taken_up: 10, cut: 10, stored: 10, certified: 10 };
         let now = Duration::ZERO;
@@ -157,8 +157,13 @@ fn what_no_report_shows_ends_the_service_within_fifteen_seconds() {
     world.heights.certified = 11;
     assert_eq!(world.after(0), "serving");
 
-    world.group.standstill = Duration::from_secs(15);
-    assert_eq!([world.after(0), world.after(15)], ["waiting standstill", "stuck standstill"]);
+    world.group.has_pending = true;
+    assert_eq!(world.after(13), "serving");
+    (world.group.delivered, world.group.executed) = (InstanceId(21), InstanceId(21));
+    assert_eq!(
+        [world.after(13), world.after(2), world.after(15)],
+        ["serving", "waiting standstill", "stuck standstill"]
+    );
 }
 
 #[test]

@@ -66,12 +66,9 @@ impl Channel {
         Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
     }
 
-    /// Notes the identity that a member reports, unless the configuration names one or it is known already.
+    /// Notes the identity that a member reports. On type BFT it may be a renewal of the configured one.
     pub fn note_reported_signer(&self, consenter: &Consenter, identity: &Bytes) {
-        if consenter.identity.is_none()
-            && !identity.is_empty()
-            && self.signers().of(consenter).as_ref() != Some(identity)
-        {
+        if !identity.is_empty() {
             self.note_signer(consenter, identity);
         }
     }

@@ -176,6 +176,8 @@ async fn a_new_node_waits_for_the_others_and_does_not_speak_of_a_lost_disk() {
     orderers.wait_until_ready(1).await;
     said += &get(orderers.operations(1), "/status.json").await.text();
     assert!(!said.contains("lost"), "{said}");
+    orderers.kill(3);
+    orderers.wait_for_relation(1, "consenter", "onboarding").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -124,7 +124,7 @@ impl<'a> Round<'a> {
         if let Standing::Consenter { channel, .. } = &standing {
             enforce(&channel.served, judge, now);
         }
-        info.status = info::status(&verdict, &evidence, &standing);
+        info.status = info::status(judge, &evidence, &standing);
         Some(Service { info, verdict, is_returning: judge.is_returning(now) })
     }
 }

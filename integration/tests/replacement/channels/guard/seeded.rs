@@ -67,7 +67,7 @@ fn take_step(model: &mut Model, topic: Topic, random: &mut Rng, at: &str) -> Opt
 
 fn is_about_named_writers(model: &Model, next: &fabric_channel::ChannelConfig) -> bool {
     is_bft(model)
-        && guard::check_rule(&model.config, next).is_err_and(|why| why.to_string().contains("no consenter would"))
+        && guard::check_rule(&model.config, next).is_err_and(|why| why.to_string().contains("no consenter has a"))
 }
 
 /// A node that is no consenter joins with a certificate that the channel accepts, or its join is refused.

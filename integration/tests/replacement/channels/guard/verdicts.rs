@@ -4,13 +4,15 @@ use bytes::Bytes;
 use channel_life::guard::{self, Authors, Known, Refusal};
 use fabric_channel::authoring::edit::{BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_group_mark};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
-use fabric_channel::config_tree::ConfigTree;
+use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
 use fabric_proto::Envelope;
+use fabric_proto::common::OrdererAddresses;
 use fabric_proto::common::implicit_meta_policy::Rule;
 use fabric_proto::msp::msp_role::MspRoleType::{Admin, Member, Orderer};
 use integration::material::ORDERER_MSP_ID;
 use mod_smart::settings::GroupSettings;
+use prost::Message as _;
 
 use super::edits::{
     FIRST, add_organization, advised, drop_node_ous, edit_msp, group, implicit, make_raft, out_of, set_policy,
@@ -148,15 +150,26 @@ fn a_policy_may_ask_for_no_more_administrators_than_a_closed_list_has() {
 }
 
 #[test]
-fn the_last_tls_authority_of_the_consenters_stays() {
+fn peers_keep_an_endpoint_and_a_tls_authority_of_the_orderers() {
     let model = Model::new(Kind::Bft);
-    let next = model.edited(|tree| {
-        for organization in group(tree, &["Orderer"]).groups.values_mut() {
-            edit_msp(organization, |msp| msp.tls_root_certs.clear());
-        }
-    });
-    let why = stops(model.judge(&next, &model.all_signers()));
-    assert!(why.contains("peers would trust no orderer"), "{why}");
+    let refused = |edit: &dyn Fn(&mut Group)| {
+        let next = model.edited(|tree| group(tree, &["Orderer"]).groups.values_mut().for_each(edit));
+        stops(guard::check_rule(&model.config, &next))
+    };
+    let why = refused(&|organization| edit_msp(organization, |msp| msp.tls_root_certs.clear()));
+    assert!(why.contains("the TLS authority of any consenter"), "{why}");
+    let portless = OrdererAddresses { addresses: vec!["127.0.0.1".to_owned()] }.encode_to_vec();
+    let why =
+        refused(&|organization| organization.values.get_mut("Endpoints").unwrap().value = portless.clone().into());
+    assert!(why.contains("HOST:PORT"), "{why}");
+}
+
+#[test]
+fn a_bft_channel_does_not_begin_with_writers_that_leave_out_its_orderers() {
+    let model = Model::new(Kind::Bft);
+    let config = model.edited(|tree| set_policy(group(tree, &[]), "Writers", out_of(1, &[(ORDERER_MSP_ID, Admin)])));
+    let known = Known { signers: &model.all_signers(), settings: &GroupSettings::default() };
+    assert!(guard::check_genesis(&config, known).unwrap_err().contains("keep the orderers in that policy"));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Role};
 use frontend_shim::channels::{Channel, ChannelState, Outage};
@@ -125,8 +124,6 @@ fn group_evidence(hosted: &HostedGroup) -> Group {
         link => Presence::Away(link.and_then(|link| link.refused.clone())),
     };
     let members = host.view.replicas().zip(host.group.consenters());
-    let age = |since: Instant| since.elapsed();
-    let undelivered_for = status.progressed.map_or(Duration::MAX, age);
     Group {
         view: host.view.clone(),
         me: hosted.me,
@@ -135,7 +132,7 @@ fn group_evidence(hosted: &HostedGroup) -> Group {
         delivered: status.delivered,
         believed: hosted.group.replica.protocol.highest_believed(),
         executed: reports.executed(status.delivered),
-        standstill: status.pending_since.map(age).unwrap_or_default().min(undelivered_for),
+        has_pending: status.pending_requests > 0,
     }
 }
 

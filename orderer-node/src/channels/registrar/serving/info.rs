@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use block_store::ledger::Ledger;
-use channel_life::serving::{Evidence, Reason, Role, Verdict};
+use channel_life::serving::{Evidence, Judge, Reason, Role, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::ChannelState;
 
@@ -41,12 +41,13 @@ impl Entry {
 
 /// A verdict in Fabric's words. Scripts expect `active` of a channel that is new or just taken over and waits for the
 /// other consenters, and of a follower that has its join block.
-pub(super) fn status(verdict: &Verdict, evidence: &Evidence<'_>, standing: &Standing) -> ChannelStatus {
-    let is_new = matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1);
+pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, standing: &Standing) -> ChannelStatus {
+    let is_new = !judge.has_served()
+        && matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1);
     let is_taken_over = matches!(standing,
         Standing::Consenter { channel, awaits_takeover: true, .. } if channel.served.state() == ChannelState::Opening);
     let follows = matches!(&evidence.role, Role::Follower(it) if !it.is_member && !it.is_onboarding);
-    match verdict {
+    match judge.verdict() {
         Verdict::Serving | Verdict::Following => ChannelStatus::Active,
         // Between the update that names its new key and its restart, a node follows with the old one.
         Verdict::Stuck(obstacle) if follows && obstacle.reason == Reason::Identity => ChannelStatus::Active,
