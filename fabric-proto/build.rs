@@ -3,6 +3,7 @@
 //! Every bytes field becomes `bytes::Bytes`, so that decoding shares the received buffer, and
 //! every map becomes a `BTreeMap`, so that encoding is equal on every replica. Beside the messages stands a table of
 //! the forms that their fields have on the wire, for `go.rs`.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a build script writes files")]
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,5 +1,7 @@
 //! The bounds of ledgers.
 
+use std::time::Duration;
+
 /// Bytes of blocks, of all ledgers, that only Deliver streams keep in memory because their clients have not read them.
 /// Beyond, blocks are read and sent piece by piece.
 pub const HELD_BLOCKS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -10,6 +12,9 @@ pub const LEDGER_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Blocks that all ledgers of the process keep in memory. With many channels each has its part of this, and together
 /// they may come to twice as much.
 pub const LEDGERS_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// How often what was appended to ledgers is made durable.
+pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Size at which a ledger begins a new segment file. A single record may be larger.
 pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;

@@ -10,11 +10,9 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use sha2::{Digest as _, Sha256};
 
-use crate::chain::Chain;
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::opening_votes::{GenesisDigest, genesis_digest};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
-use crate::output::Output;
 use crate::tip::Tip;
 
 /// The content of a vote to open a channel.
@@ -27,9 +25,9 @@ pub(crate) enum Way {
 /// The decoded content of such a vote. Shares no memory with the request body.
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
-    block: ConfigBlock,
+    pub(crate) block: ConfigBlock,
     /// None for the beginning of a chain.
-    at_tip: Option<(Tip, OrderedDigests)>,
+    pub(crate) at_tip: Option<(Tip, OrderedDigests)>,
 }
 
 /// The group marks that a channel may have when it opens.
@@ -112,16 +110,6 @@ impl Opening {
         match &self.at_tip {
             Some((tip, _)) => *tip,
             None => Tip { number: self.block.header.number, header_hash: self.block.header.hash() },
-        }
-    }
-
-    /// The new chain, with the output that announces it.
-    pub(crate) fn open(self) -> (Chain, Output) {
-        let Self { block, at_tip } = self;
-        let (channel, config) = (block.config.channel_id().clone(), block.config.clone());
-        match at_tip {
-            None => (Chain::open(&block), Output::Opened { channel, genesis: block.encoded, config }),
-            Some((tip, ordered)) => (Chain::take_up(&block, tip, ordered), Output::TakenUp { channel, tip, config }),
         }
     }
 }

@@ -341,7 +341,12 @@ impl Ordering {
     }
 
     fn open(&mut self, at: InstanceId, opening: Opening, out: &mut Vec<Output>) {
-        let (chain, opened) = opening.open();
+        let Opening { block, at_tip } = opening;
+        let (channel, config) = (block.config.channel_id().clone(), block.config.clone());
+        let (chain, opened) = match at_tip {
+            None => (Chain::open(&block), Output::Opened { channel, genesis: block.encoded, config }),
+            Some((tip, ordered)) => (Chain::take_up(&block, tip, ordered), Output::TakenUp { channel, tip, config }),
+        };
         self.opening_votes.remove(&chain.channel);
         self.chains.insert(chain.channel.clone(), Chain { active_at: at, ..chain });
         if self.level >= Level::FORGETTING {

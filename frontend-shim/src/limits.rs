@@ -140,9 +140,6 @@ pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
 
-/// How often what was appended to ledgers is made durable.
-pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
-
 // A host has room for the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
 // A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes

@@ -5,10 +5,10 @@
 //! damaged never yields what was not written, what one part admits the next one admits too.
 //!
 //! ```text
-//! cargo test  --release -p fuzz                                    the corpus, and a fixed number of mutations of it
-//! cargo run   --release -p fuzz -- all --minutes 60 --seed 7       longer, on stable Rust
-//! cargo run   --release -p fuzz -- seeds                           writes the seeds of the corpus again
-//! cargo run   --release -p fuzz -- replay journal_file FILE        one input, with its outcome
+//! cargo test  -p fuzz                                    the corpus, and a fixed number of mutations of it
+//! cargo run   -p fuzz -- all --minutes 60 --seed 7       longer, on stable Rust
+//! cargo run   -p fuzz -- seeds                           writes the seeds of the corpus again
+//! cargo run   -p fuzz -- replay journal_file FILE        one input, with its outcome
 //! ```
 //!
 //! `README.md` beside this crate tells more.

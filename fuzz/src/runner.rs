@@ -86,7 +86,7 @@ pub fn report(target: &Target, input: &[u8], failure: &Failure) -> io::Result<St
 /// The command that runs one input again.
 #[must_use]
 pub fn replay_command(target: &Target, path: &Path) -> String {
-    format!("cargo run --release -p fuzz -- replay {} {}", target.name, path.display())
+    format!("cargo run -p fuzz -- replay {} {}", target.name, path.display())
 }
 
 fn failures() -> PathBuf {

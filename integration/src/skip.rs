@@ -1,7 +1,8 @@
-//! Reports that a test was skipped.
+//! Finds Fabric's programs for a test, or [skips] it.
 
-use std::io::Write as _;
 use std::path::PathBuf;
+
+pub use skips::missing as say_skipped;
 
 /// The folder of Fabric's programs; without it, says that `what` is not tried.
 #[must_use]
@@ -21,10 +22,4 @@ fn programs(variable: &str, whose: &str, what: &str) -> Option<PathBuf> {
         say_skipped(&format!("{what}: {variable} does not name the folder of {whose}"));
     }
     programs
-}
-
-/// Prints one line that the test runner does not keep to itself, as it does with what is printed by a test that passes.
-pub fn say_skipped(why: &str) {
-    // Nobody is there to hear it if this fails.
-    drop(writeln!(std::io::stderr(), "skipped: {why}"));
 }

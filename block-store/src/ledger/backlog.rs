@@ -9,8 +9,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::block::StoredBlock;
-use super::budget::Share;
-use super::cache::MEMORY;
+use super::budget::{MEMORY, Share};
 use super::{LedgerError, Tip};
 use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 

@@ -4,6 +4,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::limits::LEDGERS_BYTES_MAX;
+
+/// The memory for blocks of all ledgers.
+pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
+
 /// An amount that ledgers share.
 #[derive(Debug)]
 pub(super) struct Budget {

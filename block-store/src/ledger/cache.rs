@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use super::block::StoredBlock;
-use super::budget::{Budget, Share};
-use crate::limits::LEDGERS_BYTES_MAX;
+use super::budget::{MEMORY, Share};
 
 #[derive(Debug)]
 pub(super) struct Cache {
@@ -87,8 +86,6 @@ impl Cache {
     }
 }
 
-/// The memory for blocks of all ledgers.
-pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
 /// Kept for streams that never miss: so many bytes or so many blocks, whichever is more.
 const WANTED_BYTES_MIN: usize = 256 << 10;
 const WANTED_BLOCKS_MIN: usize = 16;

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::cache;
+use super::budget::MEMORY;
 use crate::limits::HELD_BLOCKS_BYTES_MAX;
 
 /// Counts a block until it is dropped.
@@ -34,7 +34,7 @@ impl Drop for Weight {
 /// True if streams hold so much memory that they should send further blocks in pieces.
 #[must_use]
 pub fn is_too_much_held() -> bool {
-    IN_MEMORY.load(Ordering::Relaxed).saturating_sub(cache::MEMORY.used()) > HELD_BLOCKS_BYTES_MAX
+    IN_MEMORY.load(Ordering::Relaxed).saturating_sub(MEMORY.used()) > HELD_BLOCKS_BYTES_MAX
 }
 
 static IN_MEMORY: AtomicUsize = AtomicUsize::new(0);

@@ -1,5 +1,5 @@
 //! Tests that authored updates lead to the desired tree under the update algorithm.
-
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests read their data from files")]
 #![allow(clippy::unwrap_used)]
 
 mod edits;

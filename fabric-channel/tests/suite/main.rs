@@ -1,5 +1,5 @@
 //! The rules of a channel, tested from outside. One program, because each further one has to be linked.
-
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests read their data from files")]
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 

@@ -11,8 +11,8 @@ use toml::Table;
 
 use crate::binary;
 use crate::dev_network::run::{DevRun, restart_node};
+use crate::loadgen::result_files::write_json;
 use crate::process::Process;
-use crate::result_files::write_json;
 
 /// Stops `dev`, starts its nodes and frontends again, and notes the new processes in its `network.json`.
 ///

@@ -10,7 +10,7 @@ use super::args::{CompareArgs, TargetsArgs, WINDOW_USUAL};
 use super::console::{columns, number};
 use super::table::{Row, SCHEMA, TargetsTable, Unit};
 use super::targets;
-use crate::result_files::read_json;
+use crate::loadgen::result_files::read_json;
 
 /// Growth of a cost by more than this share is a regression.
 pub(crate) const TOLERATED: f64 = 0.10;

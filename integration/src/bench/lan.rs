@@ -22,7 +22,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::receivers::Receivers;
 use super::signing;
 use super::table::SCHEMA;
-use crate::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

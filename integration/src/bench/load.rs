@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::Value;
 
-use crate::loadgen::child::ChildLoad;
+use crate::child_load::ChildLoad;
 use crate::loadgen::{ProcessCost, Report, Submit};
 
 /// Whom to load.

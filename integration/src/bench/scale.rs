@@ -18,7 +18,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::numbers::Line;
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use crate::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use super::scenarios::{self, Scenario, System};
 use super::stock::StockOrderers;
 use super::table::{Row, TargetsTable};
 use super::yardsticks::{Measured, Yardsticks};
-use crate::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{write_json, write_text};
 
 /// A scenario, and what its runs have shown so far.
 struct Series {

@@ -9,8 +9,8 @@ use super::experiments::{self, Conditions};
 use super::finding::Finding;
 use super::measure::measure;
 use super::plan_finding::plan;
+use crate::loadgen::result_files::write_text;
 use crate::page::Page;
-use crate::result_files::write_text;
 
 /// Runs a command. Returns whether every target was met.
 ///

@@ -17,4 +17,6 @@ pub mod measure;
 pub mod plan;
 pub mod plan_finding;
 pub mod stats;
+#[cfg(test)]
+mod tests;
 pub mod world;

@@ -14,9 +14,9 @@ use super::outcome::{Fault, FaultsOutcome, LeaderChange, SiteCourse};
 use super::page;
 use super::reigns::{Beginning, Reigns};
 use crate::campaign::{Audit, Watch};
+use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
-use crate::loadgen::child::ChildLoad;
-use crate::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{write_json, write_text};
 use crate::site::NodeId;
 
 /// Runs it.

@@ -11,9 +11,9 @@ use super::layout::Layout;
 use super::load::LoadPlan;
 use super::network::{ClientSite, Reign, WanNetwork};
 use super::outcome::{LatencyOutcome, SiteLatency};
+use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
-use crate::loadgen::child::ChildLoad;
-use crate::result_files::{read_json, write_json};
+use crate::loadgen::result_files::{read_json, write_json};
 
 /// Medians by site.
 type Laboratory = BTreeMap<String, f64>;

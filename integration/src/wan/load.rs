@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::network::ClientSite;
-use crate::loadgen::child::ChildLoad;
+use crate::child_load::ChildLoad;
 
 /// What to send, and for how long.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use integration::site::PATIENCE;
 use orderer_node::channels::participation::ChannelStatus as Status;
 
-use crate::nodes::{Nodes, with_another_previous_hash};
+use super::nodes::{Nodes, with_another_previous_hash};
 
 /// Found by reading: the next attempt of the withdrawn join threw away what the right one had fetched.
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use integration::material::{self, ORDERER_MSP_ID};
 use orderer_node::channels::participation::{ChannelStatus as Status, ConsensusRelation as Relation};
 use tokio_util::sync::CancellationToken;
 
-use crate::nodes::Nodes;
+use super::nodes::Nodes;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consenter_is_removed_and_comes_back_under_load_and_nothing_is_lost_or_ordered_twice() {

@@ -44,7 +44,7 @@ fn verifying_signatures_allocates_not_much_more_than_it_did() {
         (Arithmetic::Lanes, "judged, new signatures, in lanes", 469, 310_262),
     ] {
         if !arithmetic.select() {
-            println!("skipped: this processor has no AVX-512 IFMA");
+            skips::excused("signatures in lanes: this processor has no AVX-512 IFMA");
             continue;
         }
         let (row, measured) = (Row { name, known: Figures { allocations, bytes } }, rows::judged_with_new_signatures());

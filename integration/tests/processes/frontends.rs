@@ -27,7 +27,7 @@ use replica_host::net::directory::Directory;
 use replica_host::settings::WrittenSettings;
 use replica_host::tls::identity::TlsIdentity;
 
-use crate::own_tls::{FOR_ALL, OwnTls};
+use super::own_tls::{FOR_ALL, OwnTls};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_a_node_whose_certificate_has_ended_are_served_after_the_others_have_started_again() {

@@ -2,6 +2,9 @@
 //!
 //! It starts from an `orderer.yaml` and ORDERER_* variables alone, and its channels are administered over the
 //! participation API. Where Fabric's programs are available, `osnadmin` does that and a peer follows the channel.
+//!
+//! The other tests of real nodes are modules of this program too. They mostly wait, and cargo runs only the tests of one
+//! program side by side.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
@@ -21,6 +24,17 @@ mod released;
 mod rights;
 mod settings;
 mod upgrades;
+
+#[path = "../byzantine/mod.rs"]
+mod byzantine;
+#[path = "../channels/mod.rs"]
+mod in_process;
+#[path = "../processes/mod.rs"]
+mod processes;
+#[path = "../real_peer/mod.rs"]
+mod real_peer;
+#[path = "../tools/mod.rs"]
+mod tools;
 
 use nix::sys::signal::Signal;
 use serde_json::json;

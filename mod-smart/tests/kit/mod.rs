@@ -1,7 +1,6 @@
 //! The test kit: the parts of a host that every test program needs to run real replicas.
 //!
-//! A program includes it with `#[path = "../kit/mod.rs"] mod kit;` and adds its own network, application and checks.
-#![allow(dead_code, reason = "no program uses all of it")]
+//! Each instrument adds its own network, application and checks.
 
 pub mod disk;
 pub mod host;

@@ -6,9 +6,9 @@
 
 use std::fmt;
 
-use crate::explorer::{Model, always_possible};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::explorer::{Model, always_possible};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 struct Signatures {
     rules: Rules,

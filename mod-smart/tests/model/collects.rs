@@ -7,7 +7,7 @@
 use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
 
-use crate::rules::Rules;
+use crate::model::rules::Rules;
 
 /// One of two values; `X` and `Y` are interchangeable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,8 +7,6 @@
 //! States with equal keys (equal up to the names of replicas and values) are visited once. The state kept is the one that
 //! was reached first and not its canonical form, so that the steps of a trace belong together.
 
-#![allow(clippy::disallowed_types)] // The set of visited states is asked for membership and never iterated.
-
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};

@@ -20,9 +20,9 @@ use mod_smart::ReplicaId;
 use mod_smart::quorum::{View, Voters};
 
 use self::key::Key;
-use crate::collects::{Certificate, Collect, Value, Values, by_heads, select, subsets};
-use crate::explorer::Model;
-use crate::rules::Rules;
+use crate::model::collects::{Certificate, Collect, Value, Values, by_heads, select, subsets};
+use crate::model::explorer::Model;
+use crate::model::rules::Rules;
 
 /// Most correct replicas a model can have.
 pub const CORRECT_MAX: usize = 5;

@@ -7,10 +7,10 @@
 
 use std::fmt;
 
-use crate::collects::{Value, Values};
-use crate::explorer::{Model, always_possible, explore};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::collects::{Value, Values};
+use crate::model::explorer::{Model, always_possible, explore};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 struct Proposals {
     rules: Rules,

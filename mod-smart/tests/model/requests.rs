@@ -8,9 +8,9 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use crate::explorer::{Model, always_possible, explore};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::explorer::{Model, always_possible, explore};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 const REQUESTS: u8 = 5;
 const WINDOW: u8 = 2;

@@ -9,10 +9,10 @@ use std::fmt;
 use mod_smart::ReplicaId;
 use mod_smart::quorum::{View, Voters};
 
-use crate::collects::{Weights, view};
-use crate::explorer::{Model, always_possible, explore};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::collects::{Weights, view};
+use crate::model::explorer::{Model, always_possible, explore};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 struct Stops {
     rules: Rules,

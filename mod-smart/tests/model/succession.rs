@@ -8,9 +8,9 @@
 
 use std::fmt;
 
-use crate::explorer::{Model, explore};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::explorer::{Model, explore};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 const GROUPS: usize = 3;
 const INSTANCES: usize = 2;

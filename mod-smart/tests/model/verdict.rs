@@ -1,6 +1,6 @@
 //! Assertions on the result of a search, which print their evidence.
 
-use crate::explorer::{CounterExample, Coverage};
+use crate::model::explorer::{CounterExample, Coverage};
 
 /// The search finished and found nothing; prints how much it saw. `states_min` guards against a model that is empty.
 #[track_caller]

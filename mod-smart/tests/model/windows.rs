@@ -7,7 +7,7 @@
 //! anything; the last is correct. In a view of three there is no replica 3: nobody lies, and messages are late or lost.
 //!
 //! *Abstracted.* One leader sends one SYNC and one proposal per instance (what equivocation can do is model 1, and
-//! [`crate::collects`] for windows); a correct replica WRITEs as soon as it may, which only adds certificates that could
+//! [`crate::model::collects`] for windows); a correct replica WRITEs as soon as it may, which only adds certificates that could
 //! exist; a batch is one request or a no-op. A checkpoint in a STOPDATA stands for what a quorum has delivered, which
 //! adds nothing to what the proofs of its instances say.
 //!
@@ -22,8 +22,8 @@ mod sync;
 use mod_smart::quorum::View;
 
 use self::state::{Batch, CORRECT, LIAR, MAX, Replica, State, Step, enter, voters};
-use crate::explorer::Model;
-use crate::rules::Rules;
+use crate::model::explorer::Model;
+use crate::model::rules::Rules;
 
 /// Instances `1..=instances` of three or four replicas, up to `alpha` of them open at a replica at a time.
 pub struct Windows {

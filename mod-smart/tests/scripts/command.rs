@@ -6,8 +6,8 @@ use mod_smart::certificate::VoteKind;
 use mod_smart::{Limits, ReplicaId, View};
 
 use crate::kit::keys::GROUP;
-use crate::name::Name;
-use crate::node::CrashAt;
+use crate::scripts::name::Name;
+use crate::scripts::node::CrashAt;
 
 /// One line of a script that makes something happen.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use crate::command::Command;
-use crate::stage::Stage;
+use crate::scripts::command::Command;
+use crate::scripts::stage::Stage;
 
 /// What comes of a command stands under it, so far from the margin.
 const INDENT: &str = "    ";

@@ -6,7 +6,7 @@ use mod_smart::{Action, Digest, Event, Limits, Message, Recipients, Record, Repl
 
 use crate::kit::disk::Disk;
 use crate::kit::host::{self, Effect, digests, is_recipient};
-use crate::notation::Notation;
+use crate::scripts::notation::Notation;
 
 /// A replica, its disk, and an application that remembers what it was given.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use mod_smart::message::{Propose, Status};
 use mod_smart::synchronization::Claim;
 use mod_smart::{Digest, Evidence, Message, Record, ReplicaId, Request, Sealed, StopData, Sync};
 
-use crate::name::Name;
+use crate::scripts::name::Name;
 
 /// The names of all digests that have been seen.
 #[derive(Debug)]

@@ -16,13 +16,13 @@ use mod_smart::{
     StopData, Sync, Time, View,
 };
 
-use crate::command::{Command, Filter, Links, Speech};
 use crate::kit::host::is_recipient;
 use crate::kit::keys::{GROUP, Key, Keys};
-use crate::name::Name;
-use crate::node::Node;
-use crate::notation::{Notation, replicas};
-use crate::trace::{Cause, Scene, Step, Trace};
+use crate::scripts::command::{Command, Filter, Links, Speech};
+use crate::scripts::name::Name;
+use crate::scripts::node::Node;
+use crate::scripts::notation::{Notation, replicas};
+use crate::scripts::trace::{Cause, Scene, Step, Trace};
 
 /// Everything there is.
 #[derive(Debug)]

@@ -12,7 +12,7 @@
 use mod_smart::Voters;
 use mod_smart::certificate::VoteKind;
 
-use crate::schedule::{Ending, Group, Length, Partition, Round, Schedule, Schedules};
+use crate::twins::schedule::{Ending, Group, Length, Partition, Round, Schedule, Schedules};
 
 /// Schedules of some regencies.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use mod_smart::{
     StopData, Tentative, View, Voters,
 };
 
-use crate::schedule::name;
+use crate::twins::schedule::name;
 
 /// What is wrong. Processes are named as in the schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]

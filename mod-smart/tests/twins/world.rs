@@ -19,8 +19,8 @@ use mod_smart::{
 use crate::kit::disk::Disk;
 use crate::kit::host::{self, Effect, is_recipient};
 use crate::kit::keys::{Keys, request};
-use crate::schedule::{Ending, Group, Length, Partition, Schedule};
-use crate::witness::{Conflicts, Foretold, Violation, Witness};
+use crate::twins::schedule::{Ending, Group, Length, Partition, Schedule};
+use crate::twins::witness::{Conflicts, Foretold, Violation, Witness};
 
 /// What came of a schedule in which nothing was wrong.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,9 @@ use mod_smart::message::Status;
 use mod_smart::replica::StopReason;
 use mod_smart::{InstanceId, Limits, Message, Regency, ReplicaId, View, Voters};
 
-use crate::world::{GROUP, Packet, SECOND, World, check_all_delivered, check_no_reports, load, regency, submit};
+use crate::worlds::world::{
+    GROUP, Packet, SECOND, World, check_all_delivered, check_no_reports, load, regency, submit,
+};
 
 #[test]
 fn dead_leaders_in_a_row_cost_one_timeout() {

@@ -6,7 +6,7 @@ use mod_smart::action::MisbehaviourKind;
 use mod_smart::checkpoint::CheckpointVote;
 use mod_smart::{Digest, InstanceId, Limits, Message, Record, ReplicaId, View};
 
-use crate::world::{GROUP, Key, Keys, Packet, SECOND, World, load};
+use crate::worlds::world::{GROUP, Key, Keys, Packet, SECOND, World, load};
 
 fn world(n: usize, seed: u64) -> World {
     let limits = Limits { batch_requests_max: 2, checkpoint_interval: 5, ..Limits::default() };

@@ -6,7 +6,7 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Key, Packet, SECOND, World, check_all_delivered, check_no_reports, submit};
+use crate::worlds::world::{GROUP, Key, Packet, SECOND, World, check_all_delivered, check_no_reports, submit};
 
 fn views() -> Vec<View> {
     let weighted =

@@ -8,7 +8,7 @@ use mod_smart::{
     Digest, DropReason, Epoch, Event, Evidence, InstanceId, Limits, Message, Regency, ReplicaId, Sealed, StopData, View,
 };
 
-use crate::world::{GROUP, Key, Keys, SECOND, World, load};
+use crate::worlds::world::{GROUP, Key, Keys, SECOND, World, load};
 
 /// Gives replica 1 a message, and returns why it was dropped.
 fn reason(world: &mut World, sender: u16, message: Message) -> Option<DropReason> {

@@ -6,7 +6,7 @@ use mod_smart::message::Status;
 use mod_smart::replica::StopReason;
 use mod_smart::{Event, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, SECOND, World, check_all_delivered, check_no_reports, load, regency};
+use crate::worlds::world::{GROUP, SECOND, World, check_all_delivered, check_no_reports, load, regency};
 
 /// Far below the leader timeout.
 const MOMENT: Duration = Duration::from_millis(50);

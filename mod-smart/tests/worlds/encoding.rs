@@ -15,7 +15,7 @@ use mod_smart::{
     Sync, View, WriteCertificate,
 };
 
-use crate::world::GROUP;
+use crate::worlds::world::GROUP;
 
 const SENDER: ReplicaId = ReplicaId(1);
 const DIGEST: Digest = Digest([0xaa; 32]);

@@ -6,7 +6,7 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Key, SECOND, World, check_all_delivered, load, regency};
+use crate::worlds::world::{GROUP, Key, SECOND, World, check_all_delivered, load, regency};
 
 fn limits() -> Limits {
     Limits { batch_requests_max: 2, checkpoint_interval: 10, ..Limits::default() }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mod_smart::replica::StopReason;
 use mod_smart::{Event, Limits, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, SECOND, World, check_all_delivered, check_no_reports, load_every};
+use crate::worlds::world::{GROUP, SECOND, World, check_all_delivered, check_no_reports, load_every};
 
 fn limits(alpha: u64) -> Limits {
     Limits { instances_open_max: alpha, batch_requests_max: 2, ..Limits::default() }

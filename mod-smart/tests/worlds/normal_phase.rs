@@ -9,7 +9,7 @@ use mod_smart::limits::SESSIONS_MAX;
 use mod_smart::message::Propose;
 use mod_smart::{Answer, Digest, Epoch, Event, InstanceId, Limits, Message, Record, Reject, ReplicaId, Sealed, View};
 
-use crate::world::{GROUP, Key, Keys, Packet, SECOND, World};
+use crate::worlds::world::{GROUP, Key, Keys, Packet, SECOND, World};
 
 #[test]
 fn every_request_is_delivered_once_and_in_one_order() {

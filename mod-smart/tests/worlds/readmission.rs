@@ -6,7 +6,7 @@ use std::time::Duration;
 use mod_smart::message::Status;
 use mod_smart::{InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Packet, SECOND, World, check_all_delivered, load, regency};
+use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, load, regency};
 
 fn limits() -> Limits {
     Limits { batch_requests_max: 2, checkpoint_interval: 10, ..Limits::default() }

@@ -8,7 +8,7 @@ use mod_smart::message::Status;
 use mod_smart::replica::StopReason;
 use mod_smart::{Epoch, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use crate::world::{GROUP, Packet, SECOND, World, regency, submit};
+use crate::worlds::world::{GROUP, Packet, SECOND, World, regency, submit};
 
 #[test]
 fn a_dead_leader_is_replaced_and_nothing_acknowledged_is_lost() {

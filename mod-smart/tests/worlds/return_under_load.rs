@@ -6,7 +6,7 @@ use std::time::Duration;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{InstanceId, Limits, Record, View};
 
-use crate::world::{GROUP, World, load_every};
+use crate::worlds::world::{GROUP, World, load_every};
 
 /// The instances that this replica has written in.
 fn votes(world: &World, node: u16) -> BTreeSet<InstanceId> {

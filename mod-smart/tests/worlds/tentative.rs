@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mod_smart::{Limits, Message, ReplicaId, View};
 
-use crate::world::{GROUP, SECOND, World, submit};
+use crate::worlds::world::{GROUP, SECOND, World, submit};
 
 fn limits(window: u64) -> Limits {
     Limits { tentative: true, instances_open_max: window, batch_requests_max: 2, ..Limits::default() }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mod_smart::action::MisbehaviourKind;
 use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
 
-use crate::world::{CHANGING_PAGE_EVERY, GROUP, Key, Keys, Packet, SECOND, World, load};
+use crate::worlds::world::{CHANGING_PAGE_EVERY, GROUP, Key, Keys, Packet, SECOND, World, load};
 
 /// Chunks of a state here: enough that every helper is asked for several.
 const CHUNKS: usize = 12;

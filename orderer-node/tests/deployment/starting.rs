@@ -13,11 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::http::authority::Authority;
-use super::http::get;
 use super::images::stages;
 use super::manifests::{Manifests, list, text};
 use super::{Variables, config, tree};
+use crate::http::authority::Authority;
+use crate::http::get;
 
 /// What the secrets hold, by the end of their names and their keys.
 type Secrets = BTreeMap<(&'static str, &'static str), Vec<u8>>;

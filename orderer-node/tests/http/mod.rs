@@ -1,7 +1,5 @@
 //! Asking over HTTP/1.1, byte by byte, so that no client library can smooth things over.
 
-#![allow(dead_code, reason = "each program uses some of it")]
-
 pub mod authority;
 
 use std::net::SocketAddr;

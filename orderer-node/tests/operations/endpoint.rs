@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use orderer_node::operations::http_server::HttpTls;
 
-use super::http::authority::Authority;
-use super::http::{ask, get};
 use super::node::serve;
+use crate::http::authority::Authority;
+use crate::http::{ask, get};
 
 #[tokio::test]
 async fn a_node_that_is_well_says_so_with_the_time() {

@@ -5,8 +5,8 @@ use orderer_node::channels::participation::{ChannelStatus, ConsensusRelation};
 use orderer_node::operations::{Snapshot, readiness};
 use serde_json::json;
 
-use super::http::get;
 use super::node::{channel, serve, well};
+use crate::http::get;
 
 /// The reasons after a change, each with its part.
 fn reasons(change: impl FnOnce(&mut Snapshot)) -> Vec<String> {

@@ -4,9 +4,9 @@ use orderer_node::channels::participation::{self, ParticipationSettings};
 use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
-use super::http::authority::Authority;
-use super::http::get;
 use super::registrar::FakeRegistrar;
+use crate::http::authority::Authority;
+use crate::http::get;
 
 /// From files, as a configuration names them.
 fn tls(authority: &Authority, client_auth_required: bool) -> HttpTls {

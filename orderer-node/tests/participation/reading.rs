@@ -4,8 +4,8 @@ use orderer_node::channels::participation::{
     ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, ParticipationSettings,
 };
 
-use super::http::{ask, get};
 use super::registrar::{block, info, serve, serve_with};
+use crate::http::{ask, get};
 
 const CHANNELS: &str = "/participation/v1/channels";
 

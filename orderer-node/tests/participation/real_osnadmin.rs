@@ -10,8 +10,8 @@ use orderer_node::channels::participation::{self, ParticipationSettings};
 use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
-use super::http::authority::Authority;
 use super::registrar::{FakeRegistrar, GENESIS, block, update_envelope};
+use crate::http::authority::Authority;
 
 /// `osnadmin` with the keys of an administrator.
 struct Osnadmin {
@@ -40,7 +40,7 @@ impl Osnadmin {
 #[tokio::test]
 async fn osnadmin_lists_joins_updates_fetches_and_removes() {
     let Some(programs) = std::env::var_os("FABRIC_BIN").map(PathBuf::from) else {
-        eprintln!("skipped: osnadmin: FABRIC_BIN does not name the folder of Fabric's programs");
+        skips::missing("osnadmin: FABRIC_BIN does not name the folder of Fabric's programs");
         return;
     };
     let folder = tempfile::tempdir().unwrap();

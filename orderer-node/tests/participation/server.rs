@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::http::{PATIENCE, get};
 use super::registrar::serve;
+use crate::http::{PATIENCE, get};
 
 /// More than a connection holds that nobody reads.
 const MUCH: usize = 64 << 20;

@@ -3,8 +3,8 @@
 use fabric_proto::common::HeaderType;
 use orderer_node::channels::participation::{JoinError, RemoveError, UpdateError};
 
-use super::http::{Answer, Ask, ask, get};
 use super::registrar::{GENESIS, Served, serve, update_envelope};
+use crate::http::{Answer, Ask, ask, get};
 
 const CHANNELS: &str = "/participation/v1/channels";
 const BLOCK: &str = "config-block";

@@ -14,7 +14,9 @@ use support::{Group, PROXY, PROXY_TO_ALL};
 /// One group serves all cases, because starting one takes most of the time.
 #[test]
 fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
-    let Some(mut group) = Group::start() else { return println!("skipped: PostgreSQL 15 or later is not installed") };
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
     statements_behave_as_on_one_database(&group);
     what_could_differ_or_escape_is_refused(&group);
     drivers_meet_the_rules_of_postgres(&group);

@@ -13,7 +13,7 @@ use anyhow::{Context as _, ensure};
 use tokio::time::sleep;
 
 use super::Load;
-use crate::loadgen::metrics::usage::{Usage, machine_busy};
+use crate::loadgen::usage::{Usage, machine_busy};
 use crate::process::{Process, read_log};
 
 /// What one load has shown.

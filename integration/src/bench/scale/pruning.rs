@@ -10,7 +10,7 @@ use crate::bench::args::PruningArgs;
 use crate::bench::console::number;
 use crate::bench::machine::MachineFacts;
 use crate::client::{Load, LoadPlan};
-use crate::loadgen::metrics::usage::{Usage, mib};
+use crate::loadgen::usage::{Usage, mib};
 use crate::material::Cutting;
 use crate::network::{Filler, Network};
 use crate::site::{NodeId, PATIENCE};

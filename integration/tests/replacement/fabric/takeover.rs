@@ -155,7 +155,8 @@ async fn start_with_other_keys(fabric: &Fabric) -> Option<(Orderers, Vec<Token>)
     if String::from_utf8_lossy(&program).contains("github.com/miekg/pkcs11") {
         tokens.drain(..).for_each(|token| move_into(&token, &mut orderers));
     } else {
-        say_skipped("Fabric's orderer with a token: it is built without PKCS#11, and gets the same keys as files");
+        // Fabric publishes no other build.
+        skips::excused("Fabric's orderer with a token: it is built without PKCS#11, and gets the same keys as files");
     }
     Some((orderers.started().await, tokens))
 }

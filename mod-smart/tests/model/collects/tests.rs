@@ -8,7 +8,7 @@ use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
 
 use super::{Certificate, Collect, Value, Values, WindowCollect, select, select_in_window, subsets};
-use crate::rules::Rules;
+use crate::model::rules::Rules;
 
 const X: Value = Value::X;
 

@@ -8,9 +8,9 @@
 //!
 //! With a rule dropped, history may matter in ways that this list does not know: the whole state is the key then.
 
-use crate::collects::{Value, Values};
-use crate::instance::{BlockPolicy, CORRECT_MAX, OneInstance, PerEpoch, Replica, State};
-use crate::rules::Rules;
+use crate::model::collects::{Value, Values};
+use crate::model::instance::{BlockPolicy, CORRECT_MAX, OneInstance, PerEpoch, Replica, State};
+use crate::model::rules::Rules;
 
 /// What tells states apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -1,10 +1,10 @@
 //! Model 1 explored: with all rules nothing breaks; without each of them, the shortest run that does.
 
 use super::{BlockPolicy, OneInstance};
-use crate::collects::{Weights, view};
-use crate::explorer::explore;
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::collects::{Weights, view};
+use crate::model::explorer::explore;
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 use mod_smart::ReplicaId;
 
 fn among(n: u16, weights: Weights, liar: u16, rules: Rules, regencies: u8) -> OneInstance {

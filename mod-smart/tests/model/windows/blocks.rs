@@ -7,8 +7,8 @@
 
 use mod_smart::quorum::Voters;
 
-use crate::windows::Windows;
-use crate::windows::state::{Batch, State, voters};
+use crate::model::windows::Windows;
+use crate::model::windows::state::{Batch, State, voters};
 
 /// What a signature over a block covers: its number, its request, and its instance where the rule says so.
 #[derive(Clone, Copy, PartialEq, Eq)]

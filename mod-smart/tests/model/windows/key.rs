@@ -6,10 +6,10 @@
 //! instance that all have delivered, and every SYNC to come proves, all but what it decided (with a rule dropped even that may
 //! matter).
 
-use crate::rules::Rules;
-use crate::windows::Windows;
-use crate::windows::state::{Batch, Replica, State, voters};
-use crate::windows::sync::reported;
+use crate::model::rules::Rules;
+use crate::model::windows::Windows;
+use crate::model::windows::state::{Batch, Replica, State, voters};
+use crate::model::windows::sync::reported;
 
 /// The key of a state: a state again.
 pub fn key(model: &Windows, state: &State) -> State {

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use mod_smart::ReplicaId;
 use mod_smart::quorum::Voters;
 
-use crate::windows::Windows;
-use crate::windows::state::{Batch, CORRECT, MAX, Replica, State, Step, voters};
+use crate::model::windows::Windows;
+use crate::model::windows::state::{Batch, CORRECT, MAX, Replica, State, Step, voters};
 
 /// A certificate as a collect shows it: epoch and batch.
 type Shown = Option<(u8, Batch)>;

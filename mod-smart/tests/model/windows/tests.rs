@@ -4,10 +4,10 @@ use mod_smart::GroupId;
 use mod_smart::quorum::View;
 
 use super::{Pace, State, Step, Windows};
-use crate::collects::{Weights, view};
-use crate::explorer::{CounterExample, Coverage, Model, always_possible, explore};
-use crate::rules::Rules;
-use crate::verdict::{breaks, holds};
+use crate::model::collects::{Weights, view};
+use crate::model::explorer::{CounterExample, Coverage, Model, always_possible, explore};
+use crate::model::rules::Rules;
+use crate::model::verdict::{breaks, holds};
 
 /// Two regencies, two instances open at once, this many requests.
 fn pair(rules: Rules, requests: u8) -> Windows {

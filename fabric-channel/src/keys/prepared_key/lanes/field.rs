@@ -184,7 +184,7 @@ mod tests {
     fn every_lane_computes_what_the_scalar_arithmetic_does() {
         match Level::new().as_avx512() {
             Some(processor) => compare(processor),
-            None => println!("skipped: this processor has no AVX-512 IFMA"),
+            None => skips::excused("signatures in lanes: this processor has no AVX-512 IFMA"),
         }
     }
 

@@ -1,6 +1,0 @@
-//! The Fabric channel that the simulated service orders.
-
-pub(crate) mod contraband;
-pub(crate) mod genesis;
-pub(crate) mod members;
-pub(crate) mod updates;

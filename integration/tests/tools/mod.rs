@@ -1,0 +1,5 @@
+//! The measuring tools against real nodes.
+
+mod bench;
+mod loadgen;
+mod wan;

@@ -1,0 +1,26 @@
+//! The files in which the measuring tools keep their results.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub fn write_json(value: &impl Serialize, file: &Path) -> anyhow::Result<()> {
+    let text = serde_json::to_string_pretty(value).context("the figures cannot be written as JSON")?;
+    write_text(&(text + "\n"), file)
+}
+
+pub fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Reads a file that should be what `expected` says, as in "a report".
+pub fn read_json<T: DeserializeOwned>(file: &Path, expected: &str) -> anyhow::Result<T> {
+    let bytes = input_files::read_at_most(file, BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+    let wrong = || format!("{} is not {expected}", file.display());
+    serde_json::from_str(&input_files::text::decode(&bytes).with_context(wrong)?).with_context(wrong)
+}
+
+/// The time line of a long load is far larger than a file of settings.
+const BYTES_MAX: u64 = 4 << 30;

@@ -1,0 +1,21 @@
+//! The control: an actor that changes nothing. A world with only such liars must behave like one without liars.
+
+use mod_smart::{Message, ReplicaId};
+
+use crate::actor::{Actor, Hand};
+
+struct PassThrough;
+
+pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {
+    Box::new(PassThrough)
+}
+
+impl Actor for PassThrough {
+    fn name(&self) -> &'static str {
+        "pass-through"
+    }
+
+    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+        hand.send(to, message);
+    }
+}

@@ -1,0 +1,69 @@
+//! A deterministic simulator: one thread, one seed, every fault that the protocol must survive.
+//!
+//! A *world* is a group of nodes with their frontends in virtual time. The nodes run the real protocol core, journal,
+//! checkpoint store, ledger and block cutter; messages travel as bytes through the core's codecs and seals. The
+//! [`network`], the disks and the [`keys`] are simulated. The [`plan`] draws all parameters from the seed. [`faults`]
+//! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
+//! phase* all correct replicas must reach the same state. A *liar* is a Byzantine replica, driven by an [`actor`] until
+//! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing. The worlds of
+//! [`service`] run a replicated map in place of the ordering service. [`mutants`] are known mistakes that must be found.
+//!
+//! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
+#![forbid(unsafe_code)]
+
+pub mod actor;
+pub mod actors;
+pub mod campaign;
+#[doc(hidden)]
+pub mod channel;
+pub mod checkers;
+mod clients;
+mod clocks;
+#[doc(hidden)]
+pub mod command;
+pub mod counts;
+pub mod faults;
+pub mod keys;
+pub mod mutants;
+pub mod network;
+mod node;
+pub mod plan;
+mod queue;
+pub mod scenarios;
+pub mod service;
+mod settling;
+pub mod trace;
+mod traffic;
+mod world;
+
+use checkers::Violation;
+use counts::{Counts, Course};
+pub use plan::Options;
+
+/// The result of a run.
+#[derive(Debug)]
+pub struct Outcome {
+    /// Statistics of the run.
+    pub counts: Counts,
+    /// The first property that was violated, if any.
+    pub violation: Option<Violation>,
+    /// Equal for equal runs.
+    pub hash: u64,
+    /// The last [`Options::lines`] lines of the trace.
+    pub story: Vec<String>,
+    /// Deliveries and regency changes over time, if the plan asked for them.
+    pub course: Option<Course>,
+}
+
+/// Runs one world to its end.
+///
+/// # Errors
+/// The options are invalid or contradict each other.
+pub fn run(options: &Options) -> anyhow::Result<Outcome> {
+    if options.is_service {
+        return service::run(options);
+    }
+    let mut world = world::World::new(options)?;
+    world.run();
+    Ok(world.into_outcome())
+}

@@ -1,0 +1,54 @@
+//! The command that puts the known mistakes back one by one, in a copy of the tree.
+
+use clap::Parser;
+
+use crate::mutants::{self, Budget, Tree, Verdict};
+
+/// Builds the simulator with each known mistake and runs seeds until one fails. Takes one to three minutes for each.
+#[derive(Debug, Parser)]
+pub struct Arguments {
+    /// Only mutants whose name contains this.
+    #[arg(default_value = "")]
+    name: String,
+    /// Seeds after which a mutant counts as alive.
+    #[arg(long, default_value_t = 2000)]
+    seeds: u64,
+    /// Threads of the simulator.
+    #[arg(long, default_value_t = 2)]
+    jobs: usize,
+    /// Only list them.
+    #[arg(long)]
+    list: bool,
+}
+
+/// Prints a row for each mutant. Are all of them killed?
+///
+/// # Errors
+/// See [`mutants::run`].
+pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
+    let tree = Tree::new(mutants::folder());
+    let budget = Budget { seeds: arguments.seeds, jobs: arguments.jobs };
+    let mut alive = 0;
+    for mutant in mutants::all()?.into_iter().filter(|mutant| mutant.name.contains(&arguments.name)) {
+        if arguments.list {
+            println!("{}: {}", mutant.name, mutant.prose);
+            continue;
+        }
+        match mutants::run(&tree, &mutant, budget)? {
+            Verdict::Killed { seeds, why, took } => {
+                println!("| {} | killed | {seeds} seeds, {:.1} s | {why} |", mutant.name, took.as_secs_f64());
+            }
+            Verdict::KilledByTest { test, took } => {
+                println!("| {} | killed | {:.1} s | test `{test}` |", mutant.name, took.as_secs_f64());
+            }
+            Verdict::Alive { took } => {
+                alive += 1;
+                println!("| {} | ALIVE | {} seeds, {:.1} s | |", mutant.name, budget.seeds, took.as_secs_f64());
+            }
+        }
+    }
+    if alive > 0 {
+        eprintln!("{alive} mutants are alive");
+    }
+    Ok(alive == 0)
+}

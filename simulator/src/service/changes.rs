@@ -1,0 +1,144 @@
+//! The administrator adds, removes and replaces members, one change at a time, and starts the new nodes.
+
+use std::time::Duration;
+
+use mod_smart::FaultModel;
+use service_protocol::client::Ticket;
+use service_protocol::command::{Change, Operation};
+use service_protocol::folder::FolderId;
+use service_protocol::membership::Membership;
+use service_protocol::succession::can_begin;
+
+use super::World;
+use super::happening::Happening;
+use super::liars::Liar;
+use super::node::{Disks, Node};
+use super::plan::{NODES_MAX, key_of, places};
+use crate::counts::WIDE;
+use crate::plan::is_weighted;
+use crate::queue::Place;
+
+/// The name of a count.
+pub(super) const CHANGES: &str = "changes of the members";
+
+/// How far correct clocks are apart, in microseconds.
+pub(super) const SKEW_MAX_US: u64 = 200_000;
+
+impl World {
+    pub(super) fn plan_change(&mut self) {
+        let wait = self.plan.change_every.mul_f64(2.0 * self.random.f64());
+        self.queue.after(self.now, wait, Happening::Change);
+    }
+
+    pub(super) fn change(&mut self) {
+        if self.calm_since.is_some() {
+            return;
+        }
+        self.plan_change();
+        let (mut members, fresh) = (places(self.newest()), self.nodes.len());
+        self.random.shuffle(&mut members);
+        let (n, n_min) = (members.len(), if self.plan.model == FaultModel::Crash { 3 } else { 4 });
+        let (kind, leaving, joining) = match self.random.u8(..6) {
+            0 if n < 7 => ("member added", 0, 1),
+            0..=2 if n > n_min => ("member removed", 1, 0),
+            0..=3 => ("member replaced", 1, 1),
+            _ => ("all members replaced", n, n),
+        };
+        members.splice(..leaving, fresh..fresh + joining);
+        if fresh + joining <= NODES_MAX && self.propose(&members) {
+            self.counts.fault(kind);
+        }
+    }
+
+    /// Asks for these members, unless a change is under way or too many of them are faulty or down.
+    pub(super) fn propose(&mut self, members: &[Place]) -> bool {
+        let last = self.newest().clone();
+        if self.proposed.is_some() || *self.users[0].client.membership() != last {
+            return false;
+        }
+        let next = self.plan.membership(Some(&last), members, &mut self.random);
+        let Some(next) = self.expect(next) else { return false };
+        self.review_lost_disks();
+        if !self.tolerates(&next, None) {
+            return false;
+        }
+        // A real administrator asks, and waits for the answers.
+        let is_ready = |place: &Place| self.nodes.get(*place).is_none_or(|node| node.process.is_some());
+        let running = members.iter().copied().filter(is_ready).collect::<Vec<_>>();
+        if !can_begin(&last, &next, &running.iter().map(|place| (key_of(*place), FolderId([0; 32]))).collect()) {
+            return false;
+        }
+        self.enlist(&next, &last).into_iter().for_each(|place| self.start(place));
+        let folder_of = |place: &Place| Some((key_of(*place), self.nodes[*place].process.as_ref()?.folder));
+        let folders = running.iter().filter_map(folder_of).collect();
+        self.proposed = Some(next.clone());
+        let ticket = self.next_number();
+        self.users[0].client.invoke(ticket, Operation::Change(Change { next, folders }));
+        self.poll_user(0, None);
+        true
+    }
+
+    /// Makes and returns the nodes that are new, with the membership `given`. As many lie as the group tolerates, or one
+    /// less.
+    pub(super) fn enlist(&mut self, next: &Membership, given: &Membership) -> Vec<Place> {
+        let mut fresh: Vec<Place> = places(next).into_iter().filter(|place| *place >= self.nodes.len()).collect();
+        for _ in &fresh {
+            self.nodes.push(Node {
+                given: given.clone(),
+                disks: Disks::default(),
+                process: None,
+                liar: None,
+                skew: self.random.u64(..=SKEW_MAX_US),
+                slowness: Duration::ZERO,
+                is_deaf: false,
+                dies_in: None,
+                has_lost_disk: false,
+            });
+        }
+        self.random.shuffle(&mut fresh);
+        for place in fresh.iter().copied().take(self.random.usize(1..=2)) {
+            if self.tolerates(next, Some(place)) {
+                self.nodes[place].liar = Liar::draw(&self.plan.actors, &mut self.random);
+                self.counts.liars(self.nodes[place].liar.is_some().into());
+            }
+        }
+        let (view, window) = (next.view(), next.limits().instances_open_max);
+        let features = [
+            ("crash-only", view.fault_model() == FaultModel::Crash),
+            ("weighted", is_weighted(view)),
+            (WIDE, window > 1),
+        ];
+        features.into_iter().filter(|(_, is_so)| *is_so).for_each(|(what, _)| self.counts.feature(what));
+        self.trace.say(self.now, || {
+            let describe = |place: Place| match self.nodes[place].liar {
+                Some(Liar { actor, deceit, .. }) => format!("{place} ({}, {deceit:?})", actor(0).name()),
+                None => place.to_string(),
+            };
+            let members = places(next).into_iter().map(describe).collect::<Vec<_>>().join(", ");
+            let (model, quorum) = (view.fault_model(), view.quorum_weight().0);
+            format!("=== m{} is to be {members}: {model:?} faults, quorum {quorum}, window {window}", next.number())
+        });
+        fresh
+    }
+
+    /// A node has executed a change. The first to do so is often followed by a fault at once.
+    pub(super) fn on_change_executed(&mut self, place: Place, next: Membership) {
+        if next.number() == self.memberships.len() as u64 && self.proposed.as_ref() == Some(&next) {
+            self.trace
+                .say(self.now, || format!("=== {place} is the first to execute the change to m{}", next.number()));
+            self.memberships.push(next.clone());
+            self.counts.note(CHANGES);
+            self.counts.note("memberships");
+            if self.random.bool() {
+                self.queue.at(self.now, Happening::FaultAt(place));
+            }
+        }
+        self.check_membership(place, &next);
+    }
+
+    pub(super) fn on_change_done(&mut self, ticket: Ticket) {
+        if self.proposed.take().as_ref() != Some(self.newest()) {
+            self.fail("exactly once", format!("operation {ticket} has a result, and is no change that was executed"));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The properties of a service's world.
+//!
+//! | property | what holds |
+//! |---|---|
+//! | linearizability | one order of the operations explains all that clients saw, and respects real time |
+//! | exactly once | no operation is executed at two positions |
+//! | agreement | all nodes have the same decisions, executions, checkpoints and founding states |
+//! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
+//! | succession | nodes and clients believe only in memberships that were executed |
+//! | novelty | a replica is told that it is new only if it has never run in that group, with any disk |
+//! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+
+use mod_smart::{Decision, Digest, InstanceId, Manifest, Sealed};
+use service_protocol::membership::Membership;
+
+use super::World;
+use super::changes::SKEW_MAX_US;
+use super::happening::Happening;
+use super::linearizability::{self, Entry};
+use super::map::{ABSENT, Executed, Operation, Value};
+use super::plan::{NODES_MAX, places};
+use crate::clocks::TODAY_US;
+use crate::queue::Place;
+
+pub(super) struct Checks {
+    /// By key, and by the operation's id, which is the moment of its invocation.
+    history: BTreeMap<u64, BTreeMap<u64, Entry>>,
+    witness: (Sender<Executed>, Receiver<Executed>),
+    /// In the order of their positions, with their ids.
+    executions: Vec<Executed>,
+    executed: BTreeSet<u64>,
+    /// The agreed time of each node's last execution.
+    times: BTreeMap<Place, u64>,
+    /// By membership and instance. A founding state is that of instance 0.
+    decisions: BTreeMap<(u64, InstanceId), Vec<Digest>>,
+    states: BTreeMap<(u64, InstanceId), Digest>,
+    /// The replicas that have ever run, by node and membership.
+    started: BTreeSet<(Place, u64)>,
+}
+
+impl Default for Checks {
+    fn default() -> Self {
+        Self {
+            history: BTreeMap::new(),
+            witness: channel(),
+            executions: Vec::new(),
+            executed: BTreeSet::new(),
+            times: BTreeMap::new(),
+            decisions: BTreeMap::new(),
+            states: BTreeMap::new(),
+            started: BTreeSet::new(),
+        }
+    }
+}
+
+impl Checks {
+    /// Where a map reports what it executes.
+    pub fn witness(&self) -> Sender<Executed> {
+        self.witness.0.clone()
+    }
+
+    pub fn on_invoked(&mut self, Operation { id, key, access }: Operation) {
+        self.history.entry(key).or_default().insert(id, Entry { access, invoked: id, returned: None });
+    }
+
+    pub fn on_returned(&mut self, operation: Operation, moment: u64, found: Value) {
+        if let Some(entry) = self.history.entry(operation.key).or_default().get_mut(&operation.id) {
+            entry.returned = Some((moment, found));
+        }
+    }
+
+    pub fn on_started(&mut self, place: Place, membership: u64) {
+        self.started.insert((place, membership));
+    }
+
+    /// What a member that lags by one write would answer.
+    pub fn value_before_last_write(&self, key: u64) -> Value {
+        let last = self.executions.iter().rev().find(|it| it.operation.is_some_and(|operation| operation.key == key));
+        last.map_or(ABSENT, |executed| executed.found)
+    }
+
+    /// Whether the group of this membership has decided anything.
+    pub fn has_begun(&self, membership: u64) -> bool {
+        self.decisions.contains_key(&(membership, InstanceId(1)))
+    }
+
+    fn judge(&mut self, executed: Executed, clock_max: u64) -> Result<(), (&'static str, String)> {
+        let Executed { position, micros, operation, .. } = executed;
+        if let Some(first) = self.executions.get(position as usize - 1) {
+            return if *first == executed {
+                Ok(())
+            } else {
+                Err(("agreement", format!("{executed:?}, not {first:?}")))
+            };
+        }
+        let before = self.executions.last().map_or(TODAY_US, |last| last.micros);
+        self.executions.push(executed);
+        if !operation.is_some_and(|operation| self.executed.insert(operation.id)) {
+            return Err(("exactly once", format!("{operation:?} again, at position {position}")));
+        }
+        if !(before..=clock_max).contains(&micros) {
+            return Err(("time", format!("position {position} at {micros}, outside of {before} to {clock_max}")));
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    /// Checks what the service of this node has just executed.
+    pub(super) fn check_executions(&mut self, place: Place) {
+        while let Ok(executed) = self.checks.witness.1.try_recv() {
+            self.checks.times.insert(place, executed.micros);
+            if let Err((property, what)) = self.checks.judge(executed, TODAY_US + SKEW_MAX_US + self.now.0 / 1000) {
+                self.fail(property, format!("node {place} executes {what}"));
+            }
+        }
+    }
+
+    pub(super) fn check_decision(&mut self, place: Place, membership: u64, decision: &Decision) {
+        let (instance, batch) = (decision.instance, decision.requests.iter().map(Sealed::digest).collect::<Vec<_>>());
+        self.trace.note(self.now, [6, place as u64, membership, instance.0], || {
+            format!("{place} delivers m{membership} i{instance} [{}]", batch.len())
+        });
+        if self.checks.decisions.insert((membership, instance), batch.clone()).is_some_and(|first| first != batch) {
+            self.fail("agreement", format!("node {place} delivers another batch in m{membership} i{instance}"));
+        }
+        self.counts.decisions = self.checks.decisions.len() as u64;
+    }
+
+    pub(super) fn check_state(&mut self, place: Place, at: (u64, InstanceId), manifest: &Manifest) {
+        if *self.checks.states.entry(at).or_insert_with(|| manifest.digest()) != manifest.digest() {
+            self.fail("agreement", format!("node {place} has another state after m{} i{}", at.0, at.1));
+        }
+    }
+
+    pub(super) fn check_membership(&mut self, place: Place, believed: &Membership) {
+        if self.memberships.get(believed.number() as usize) != Some(believed) {
+            self.fail("succession", format!("{place} believes in an m{} that nobody asked for", believed.number()));
+        }
+    }
+
+    pub(super) fn check_novelty(&mut self, place: Place, membership: u64) {
+        if self.checks.started.contains(&(place, membership)) {
+            self.fail("novelty", format!("node {place} takes itself for new in m{membership}, and has run there"));
+        }
+    }
+
+    pub(super) fn check_history(&mut self) {
+        for (key, entries) in std::mem::take(&mut self.checks.history) {
+            if let Err(entry) = linearizability::check(&entries.into_values().collect::<Vec<_>>()) {
+                self.fail("linearizability", format!("no order of the operations on key {key} explains {entry:?}"));
+            }
+        }
+    }
+
+    pub(super) fn look(&mut self) {
+        self.is_settled = self.unsettled().is_empty();
+        self.queue.after(self.now, Duration::from_millis(100), Happening::Look);
+    }
+
+    /// Who has not got over the faults yet.
+    pub(super) fn unsettled(&self) -> Vec<String> {
+        let (calm, number) = (self.calm_since.unwrap_or(self.now), self.newest().number());
+        let mut unsettled = Vec::from_iter(self.proposed.as_ref().map(|_| "the change has no result".to_owned()));
+        for place in places(self.newest()).into_iter().filter(|place| self.nodes[*place].liar.is_none()) {
+            let process = self.nodes[place].process.as_ref();
+            let lack = match self.newest_replica(place) {
+                None => "has no replica",
+                Some(hosted) if !hosted.is_voting() => "does not vote",
+                _ if !process.is_some_and(|process| process.status(number).is_serving) => "does not serve",
+                _ if self.checks.times.get(&place) < Some(&(TODAY_US + calm.0 / 1000)) => "lags in time",
+                _ => continue,
+            };
+            unsettled.push(format!("member {place} of m{number} {lack}"));
+        }
+        for (at, user) in self.users.iter().enumerate() {
+            if user.finished.iter().any(|began| *began < calm) || user.under_way.values().any(|it| it.1 < calm) {
+                unsettled.push(format!("client {} waits", NODES_MAX + at));
+            }
+        }
+        unsettled
+    }
+}

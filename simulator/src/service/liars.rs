@@ -1,0 +1,139 @@
+//! What a malicious member does: an actor plays its replica, and it deceives clients and other nodes in one way.
+//!
+//! All liars tell the same lies, so that `f` of them agree.
+
+use bytes::Bytes;
+use fastrand::Rng;
+use mod_smart::{Manifest, ReplicaId, SessionId, Voters};
+use service_protocol::membership::Membership;
+use service_protocol::message::{Status, ToClient, ToMember};
+use service_protocol::outcome::Outcome;
+
+use super::World;
+use super::happening::{Frame, Happening, Link, Run};
+use super::map::{self, Operation};
+use super::plan::{key_of, places};
+use crate::actor::{Actor, Hand, Outgoing};
+use crate::actors::Make;
+use crate::node::sending::may_liar_send;
+use crate::queue::Place;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Liar {
+    pub actor: Make,
+    pub deceit: Deceit,
+    /// By how many microseconds the readings of its clock are wrong.
+    pub clock_error: i64,
+}
+
+/// How it treats those who ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deceit {
+    /// It gives true statuses, and no result or state.
+    Withholding,
+    /// It gives true replies, so that calls finish early, answers reads from the past, and keeps the state to itself.
+    Stale,
+    /// Results, statuses, successors, ends of sessions, manifests and chunks are all invented.
+    Inventing,
+}
+
+impl Liar {
+    pub fn draw(actors: &[Make], random: &mut Rng) -> Option<Self> {
+        let deceit = [Deceit::Withholding, Deceit::Stale, Deceit::Inventing][random.usize(..3)];
+        let clock_error = [0, 5_000_000, -5_000_000, i64::MAX, i64::MIN][random.usize(..5)];
+        Some(Self { actor: *random.choice(actors)?, deceit, clock_error })
+    }
+}
+
+impl World {
+    /// Answers at once, before any correct member can.
+    pub(super) fn lie_ahead(&mut self, place: Place, link: Link, message: &ToMember) {
+        let Some(Liar { deceit, .. }) = self.nodes[place].liar else { return };
+        let invented = map::encode(&[u64::MAX]);
+        let lie = match (deceit, message) {
+            (Deceit::Stale, ToMember::Query { id, operation, .. }) => {
+                let past = Operation::decode(operation).map(|read| self.checks.value_before_last_write(read.key));
+                ToClient::Answer { id: *id, result: past.map(|value| map::encode(&[value])) }
+            }
+            (Deceit::Inventing, ToMember::Query { id, .. }) => ToClient::Answer { id: *id, result: Some(invented) },
+            (Deceit::Inventing, ToMember::Ping { awaited: Some(number), .. }) => {
+                ToClient::Reply { number: *number, outcome: Outcome::Results(vec![Ok(invented)]).encode() }
+            }
+            (Deceit::Inventing, ToMember::Request { membership, .. }) => {
+                ToClient::SessionEnded { membership: *membership, lowest: SessionId(u64::MAX) }
+            }
+            _ => return,
+        };
+        self.counts.note("lies");
+        self.transmit(place, link.place, &Frame::ToClient(link, lie.encode()));
+    }
+
+    /// What the node sends in place of this message.
+    pub(super) fn distort(&mut self, place: Place, message: ToClient) -> Option<ToClient> {
+        let Some(Liar { deceit, .. }) = self.nodes[place].liar else { return Some(message) };
+        let invented = || map::encode(&[u64::MAX]);
+        match (deceit, message) {
+            (Deceit::Inventing, ToClient::Status(Status { membership, folder, .. })) => {
+                let next = self.random.bool().then(|| self.false_successor(membership)).flatten();
+                Some(ToClient::Status(Status { membership, is_serving: true, calls: u64::MAX, folder, next }))
+            }
+            (Deceit::Inventing, ToClient::Reply { number, .. }) => {
+                Some(ToClient::Reply { number, outcome: Outcome::Results(vec![Ok(invented())]).encode() })
+            }
+            (Deceit::Inventing, ToClient::Manifest(_)) => Some(ToClient::Manifest(Manifest::of(&invented()).ok())),
+            (Deceit::Inventing, ToClient::Chunk(_)) => Some(ToClient::Chunk(Some(invented()))),
+            (_, message @ ToClient::Status(_)) | (Deceit::Stale, message @ ToClient::Reply { .. }) => Some(message),
+            _ => None,
+        }
+    }
+
+    /// The same members, with a liar as administrator.
+    fn false_successor(&self, number: u64) -> Option<Membership> {
+        let liar = self.nodes.iter().position(|node| node.liar.is_some())?;
+        self.memberships.get(number as usize)?.next().administrator(key_of(liar)).build().ok()
+    }
+
+    /// Calls the replica's actor, if it has one, and sends the output.
+    pub(super) fn with_actor<T>(
+        &mut self,
+        run: Run,
+        act: impl FnOnce(&mut dyn Actor, &mut Hand<'_>) -> T,
+    ) -> Option<T> {
+        let hosted = self.replicas.get_mut(&run)?;
+        let (actor, view) = (hosted.actor.as_mut()?, hosted.membership.view());
+        let members = view.replicas().zip(places(&hosted.membership));
+        let coalition: Voters = members.filter(|(_, place)| self.nodes[*place].liar.is_some()).map(|it| it.0).collect();
+        let (mut sent, mut tricks) = (Vec::new(), Vec::new());
+        let mut hand = Hand {
+            now: self.now,
+            me: hosted.me,
+            view,
+            group: view.group(),
+            random: &mut self.random,
+            coalition,
+            requests: &hosted.work.seen,
+            configurations: &[],
+            sent: &mut sent,
+            shown: &mut Vec::new(),
+            tricks: &mut tricks,
+        };
+        let result = act(&mut **actor, &mut hand);
+        tricks.into_iter().for_each(|trick| self.counts.note(trick));
+        for outgoing in sent {
+            match outgoing {
+                Outgoing::Message { delay, to, bytes } if delay.is_zero() => self.leave(run, to, bytes),
+                Outgoing::Message { delay, to, bytes } => {
+                    self.queue.after(self.now, delay, Happening::Leaving(run, to, bytes));
+                }
+                Outgoing::Push { .. } => {}
+            }
+        }
+        Some(result)
+    }
+
+    pub(super) fn leave(&mut self, run: Run, to: ReplicaId, bytes: Bytes) {
+        if self.replicas.get_mut(&run).is_some_and(|hosted| may_liar_send(&mut hosted.work.sent_lately, self.now)) {
+            self.send_bytes(run, to, bytes);
+        }
+    }
+}
