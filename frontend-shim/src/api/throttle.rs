@@ -209,7 +209,7 @@ mod tests {
         since.elapsed()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn one_who_is_alone_has_the_whole_rate_and_then_waits_for_the_next_period() {
         let shares = shares(10, Duration::from_secs(60));
         assert!(pass(&shares, ALICE, 10).await < PERIOD);
@@ -217,7 +217,7 @@ mod tests {
         assert!(pass(&shares, ALICE, 25).await > PERIOD * 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn two_have_half_each_and_the_one_who_asks_for_little_waits_for_nobody() {
         let shares = shares(10, Duration::from_secs(60));
         pass(&shares, BOB, 1).await;
@@ -232,7 +232,7 @@ mod tests {
         assert!(longest < PERIOD / 2, "{longest:?}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_is_silent_for_long_leaves_its_share_to_the_others() {
         let shares = shares(10, PERIOD);
         pass(&shares, BOB, 1).await;
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(shares.share(), 10);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn one_who_gives_up_waiting_leaves_its_turn_to_the_next() {
         let shares = shares(1, Duration::from_secs(60));
         pass(&shares, ALICE, 1).await;
@@ -252,7 +252,7 @@ mod tests {
         assert!(pass(&shares, ALICE, 1).await < PERIOD * 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn more_sharers_than_the_rate_get_on_all_the_same_and_their_number_is_bounded() {
         let shares = shares(2, Duration::from_secs(60));
         for number in 0..THROTTLED_CLIENTS_MAX + 50 {

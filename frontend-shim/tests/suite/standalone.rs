@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use block_store::ledger::LedgerError;
 use bytes::Bytes;
@@ -27,7 +27,7 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::Endpoint;
 
 use crate::support::chain;
-use crate::support::network::{FakeNode, Network, Unsigned, channel_id, eventually, flat};
+use crate::support::network::{FakeNode, Network, PATIENCE, Unsigned, channel_id, eventually, flat};
 
 struct World {
     network: Network,
@@ -66,9 +66,10 @@ impl World {
 
     /// Starts after an earlier one has ended, whose ledgers may be busy with their last sync for a moment.
     async fn start_again(&self) -> Result<Standalone, StandaloneError> {
+        let deadline = Instant::now() + PATIENCE;
         loop {
             match self.start().await {
-                Err(StandaloneError::Ledger { source: LedgerError::InUse { .. }, .. }) => {
+                Err(StandaloneError::Ledger { source: LedgerError::InUse { .. }, .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 outcome => return outcome,

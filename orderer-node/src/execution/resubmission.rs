@@ -359,7 +359,7 @@ mod tests {
         Arc::new(Spool::open(Arc::new(disk.clone()), after).unwrap())
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn everything_is_passed_on_and_only_then_a_checkpoint_may_pass() {
         let (resubmissions, queue) = resubmissions();
         let envelope = |number: u8| Bytes::copy_from_slice(&[number]);
@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(taken, [envelope(1), envelope(2), envelope(4)]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_is_beyond_the_bound_holds_back_checkpoints_until_the_node_starts_again() {
         let (resubmissions, queue) = resubmissions();
         let channel = ChannelId::new("ch").unwrap();
@@ -394,7 +394,7 @@ mod tests {
         resubmissions.are_passed_on(1).await;
         assert!(tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(2)).await.is_err());
     }
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_a_loss_of_power() {
         let (disk, elsewhere, channel) = (MemDisk::default(), Elsewhere::default(), ChannelId::new("ch").unwrap());
         let envelopes: Vec<Bytes> = (0..3).map(|number: u8| Bytes::copy_from_slice(&[number])).collect();
@@ -414,7 +414,9 @@ mod tests {
         assert_eq!(spool.waiting(), [(channel, 2)].into());
         let (_second, queue) = resubmissions();
         tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        let deadline = Instant::now() + Duration::from_secs(60);
         while !spool.waiting().is_empty() {
+            assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         // The group leaves out what comes twice.

@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(disk.syncs() - before, SYNCS_PER_WRITE);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_client_that_makes_up_names_cannot_keep_the_disk_busy_and_others_come_in_all_the_same() {
         let (authority, disk) = (TestAuthority::new(), MemDisk::default());
         let keyring = keyring(&authority);

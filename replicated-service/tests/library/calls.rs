@@ -1,6 +1,6 @@
 //! Operations and queries, with members that stop and come back.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
@@ -51,7 +51,9 @@ async fn members_agree_on_time_random_bytes_and_client_and_serve_only_whom_they_
     let client = Client::connect(config(&user)).await.unwrap();
     let time = number(&client.invoke("time").await.unwrap());
     assert!((began..=micros(SystemTime::now())).contains(&time));
+    let deadline = Instant::now() + PATIENCE;
     while number(&client.invoke("time").await.unwrap()) == time {
+        assert!(Instant::now() < deadline, "the time stands still");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_ne!(client.invoke("random").await.unwrap(), client.invoke("random").await.unwrap());

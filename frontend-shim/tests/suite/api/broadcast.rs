@@ -137,7 +137,8 @@ async fn envelopes_are_judged_as_fabric_does() {
         let (answered, text) = next(&mut answers).await.unwrap();
         assert_eq!(answered, status, "{name}: {text}");
         assert!(text.starts_with(info), "{name}: {text}");
-        if info.is_empty() || !info.ends_with([' ', 'n']) {
+        // A text that ends in a space goes on with the words of the decoder.
+        if !info.ends_with(' ') {
             assert_eq!(text, info, "{name}");
         }
         match status {

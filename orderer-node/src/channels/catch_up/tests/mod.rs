@@ -18,7 +18,7 @@ use prost::Message as _;
 use rustls_pki_types::CertificateDer;
 
 use self::sources::{InFlight, Manners};
-use self::world::{ENTRY_BYTES, World, channel, entry, style};
+use self::world::{ENTRY_BYTES, World, channel, entry, style, until};
 use super::limits::{ASKS_AHEAD_MAX, CatchUpLimits};
 use crate::fault::Fault;
 use crate::sessions::Caller;
@@ -135,9 +135,7 @@ async fn sources_that_are_merely_down_do_not_starve_a_ledger() {
     });
     let node = world.node(world.ledger(), vec![down]);
     assert!(node.start(truth.tip().unwrap()));
-    while node.catch_up.report().retries == 0 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until("it tries again", || node.catch_up.report().retries > 0).await;
     assert!(!node.catch_up.is_starved(&channel()));
 }
 

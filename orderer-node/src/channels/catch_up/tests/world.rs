@@ -321,9 +321,15 @@ impl Node {
     /// Nothing is missing, and everything has been counted.
     pub(super) async fn has_all(&self, height: u64) {
         self.reaches(height).await;
-        while !self.catch_up.running.lock().unwrap().is_empty() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        until("the catch-up ends", || self.catch_up.running.lock().unwrap().is_empty()).await;
+    }
+}
+
+pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(tokio::time::Instant::now() < deadline, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
