@@ -210,7 +210,10 @@ fn read_block(mut bytes: Bytes) -> Result<Block, &'static str> {
 
 fn list(bytes: &mut Bytes) -> Option<Vec<Bytes>> {
     let count = varint(bytes)?;
-    // Each item takes at least one byte, so a false count allocates nothing.
+    // An empty item has one byte, and takes 32. Only the few slots of the metadata are ever empty.
+    if count > (bytes.len() as u64 / 8).max(1024) {
+        return None;
+    }
     (0..count).map(|_| slice(bytes)).collect()
 }
 

@@ -93,10 +93,34 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<(), Objection> {
+        validate_parts(self.parts(body, origin, members)?, (&self.configurations, self.level), verification)
+    }
+
+    /// Like [`Self::validate`], for a body that comes from its frontend and not from a member. It may be refused although
+    /// it is valid, so no vote may depend on this.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub fn validate_arriving(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
+        let parts = self.parts(body, origin, None)?;
+        for (channel, sequence, what) in &parts {
+            if let Ordered::Config(envelope) = what
+                && let Some(config) = self.configurations.get(channel).filter(|it| it.sequence() == *sequence)
+                && let Err(why) = cost::check_arriving(self.level, config, envelope)
+            {
+                let reject = ConfigTransactionReject::Orderable(why.into()).into();
+                return Err(Objection::NotPermitted { channel: channel.clone(), index: 0, reject });
+            }
+        }
+        validate_parts(parts, (&self.configurations, self.level), verification)
+    }
+
+    fn parts(&self, body: &Bytes, origin: Client, members: Option<&Members>) -> Result<Vec<Part>, CommandReject> {
         let mut parts = read(body, origin, members, (self.marks, self.level))?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
-        validate_parts(parts, (&self.configurations, self.level), verification)
+        Ok(parts)
     }
 }
 

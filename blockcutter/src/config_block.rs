@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, ConfigError, ConsensusType};
-use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::metadata::block_metadata;
+use fabric_proto::{ChannelId, wire};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
@@ -92,11 +92,14 @@ impl ConfigBlock {
         known: impl FnOnce(&[u8; 32]) -> Option<Arc<ChannelConfig>>,
     ) -> Result<Self, ConfigBlockReject> {
         check_length(&encoded)?;
-        let block = Block::decode(encoded.clone())?;
-        let config = match block.entries() {
-            [envelope] => known(&Sha256::digest(envelope).into()),
-            _ => None,
+        let Outline { header, data, .. } = Outline::decode(encoded.clone())?;
+        let lists = wire::fields(&encoded).flatten().filter(|field| field.number == 2).filter_map(|it| it.content());
+        let count = lists.flat_map(wire::fields).flatten().filter(|field| field.number == 1).count();
+        let (1, Some(Last { entry })) = (count, data) else {
+            return Err(ConfigError::NotAConfigBlock(format!("it holds {count} entries instead of one")).into());
         };
+        let config = known(&Sha256::digest(&entry).into());
+        let block = Block { header, data: Some(BlockData { data: vec![entry] }), metadata: None };
         let config = config.map_or_else(|| ChannelConfig::from_block(&block).map(Arc::new), Ok)?;
         let data_hash = data_hash(block.entries());
         let header = block.header.ok_or(ConfigBlockReject::NoHeader)?;
@@ -133,6 +136,24 @@ impl ConfigBlock {
         }
         Ok(block)
     }
+}
+
+/// A `Block` with only the last entry of each list. It parses exactly if the block does, in which an empty entry of two
+/// bytes would take 32.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Outline {
+    #[prost(message, optional, tag = "1")]
+    header: Option<BlockHeader>,
+    #[prost(message, optional, tag = "2")]
+    data: Option<Last>,
+    #[prost(message, optional, tag = "3")]
+    metadata: Option<Last>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Last {
+    #[prost(bytes = "bytes", tag = "1")]
+    entry: Bytes,
 }
 
 /// A config block as the state of a group keeps it: marshalled, naming itself as the last config block, without

@@ -73,6 +73,7 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;
     certifying::check_migration(&now, &then)?;
+    certifying::check_tentative(&now, &then)?;
     changing::check_writers(&now, &then)?;
     if known.signers.is_listening() {
         certifying::check_known(&now, &then)?;

@@ -10,7 +10,7 @@ use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::ConfigTree;
-use fabric_channel::{Bundle, ConfigContent};
+use fabric_channel::{Bundle, ConfigContent, bounds};
 use fabric_proto::Envelope;
 use fabric_proto::common::{Block, ConfigUpdateEnvelope, HeaderType};
 use prost::Message as _;
@@ -54,6 +54,7 @@ impl Artifact {
     fn decode(bytes: &Bytes, kind: Kind) -> Option<Self> {
         match kind {
             Kind::Block => {
+                bounds::check_lists(bytes).ok()?;
                 let block = Block::decode(bytes.clone()).ok()?;
                 (block.header.is_some() && block.data.is_some()).then_some(Self::Block(block))
             }

@@ -97,5 +97,7 @@ fn block_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 fn read_block(path: &Path) -> anyhow::Result<Block> {
     let bytes = files::read(path)?;
+    fabric_channel::bounds::check_lists(&bytes)
+        .with_context(|| format!("{}: no block of an orderer", path.display()))?;
     explained(Block::decode(bytes.clone()), &bytes).with_context(|| format!("{}: not a block", path.display()))
 }

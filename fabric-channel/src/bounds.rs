@@ -16,12 +16,14 @@ use thiserror::Error;
 
 use self::estimate::Estimate;
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::contents;
+use crate::config::config_tree::{contents, last_content as last};
 use crate::limits::{
     BLOCK_SIGNATURES_MAX, ESTIMATED_BYTES_BASE, ESTIMATED_PER_BYTE, HASHED_BYTES_BASE, HASHED_PER_BYTE,
     UPDATE_SIGNATURES_MAX,
 };
 use crate::msp::manager::Msps;
+use crate::update::all_signatures_count;
+use crate::update::config_change::update_in;
 
 /// Why an input is too costly to be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -72,8 +74,8 @@ pub enum Excess {
 /// [`Excess`].
 pub fn check_update(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
     let update = last(data, 1);
-    check_count(contents(data, 2).count(), update_signatures_max(present.msps(), data), update.len())?;
-    let present = Estimate::of_roots(contents(&present.tree().encode(), 2));
+    check_signatures(present, data)?;
+    let present = Estimate::of_tree(present.tree());
     let sets = Estimate::of_roots(contents(update, 2).chain(contents(update, 3)));
     check(&sets, data.len(), &present)
 }
@@ -94,6 +96,22 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
     // The parts of a message that occurs twice are merged, so the last payload counts.
     let payload = contents(envelope.data(), 2).flat_map(|update| contents(update, 1)).last().unwrap_or_default();
     Envelope::decode(canonical::encode(payload, &[])).map_or(Ok(()), |update| check_update(present, update.data()))
+}
+
+/// Checks a CONFIG envelope that may come from a correct frontend of an earlier release, which would send it for ever if
+/// it were refused. It fails only if its update has too many signatures and one of them counts for nothing. So all the
+/// hashing that it causes takes as many valid identities.
+///
+/// # Errors
+/// [`Excess::Signatures`].
+pub fn check_padding(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
+    let Ok(update) = update_in(envelope.data()) else { return Ok(()) };
+    let count = check_signatures(present, update.data());
+    count.or_else(|excess| if all_signatures_count(present, &update) { Ok(()) } else { Err(excess) })
+}
+
+fn check_signatures(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
+    check_count(contents(data, 2).count(), update_signatures_max(present.msps(), data), last(data, 1).len())
 }
 
 /// Checks a marshalled block with which a channel is to be joined, opened or taken up.
@@ -126,8 +144,12 @@ pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
     }
 }
 
-/// The entries, the metadata slots and the signatures of a block.
-fn check_lists(block: &[u8]) -> Result<(), Excess> {
+/// Checks the entries, the metadata slots and the signatures of a marshalled block. Every block that an orderer has made
+/// passes, whatever its configuration costs.
+///
+/// # Errors
+/// [`Excess`].
+pub fn check_lists(block: &[u8]) -> Result<(), Excess> {
     let entries = list(block, 2).count() + list(block, 3).count();
     check(&Estimate::of_byte_strings(entries), block.len(), &Estimate::default())?;
     // The slot LAST_CONFIG has the same form.
@@ -174,9 +196,4 @@ fn signatures_max(signed: usize, bytes: usize) -> usize {
 
 const fn hashed_max(bytes: usize) -> u64 {
     HASHED_BYTES_BASE + HASHED_PER_BYTE * bytes as u64
-}
-
-/// A field of bytes: of several, the last counts.
-fn last(message: &[u8], number: u64) -> &[u8] {
-    contents(message, number).last().unwrap_or_default()
 }

@@ -26,7 +26,6 @@ use crate::limits::SIGNATURES_TOGETHER_MAX;
 use crate::msp::identity::Identity;
 use crate::msp::identity_error::IdentityError;
 use crate::policy::evaluation::Policy;
-use crate::policy::shortfall::Shortfall;
 use crate::x509::certificate::Certificate;
 
 pub use readers::{ReaderReject, check_reader};
@@ -68,8 +67,16 @@ impl FilterReject {
 /// Why a policy is not satisfied, in Fabric's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsatisfied {
-    shortfall: Box<Shortfall>,
+    /// For a policy over child groups. It names none of them, since each of thousands of envelopes may have one.
+    tally: Option<Box<Tally>>,
     idemix_msp: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Tally {
+    sub_policy: String,
+    needed: usize,
+    satisfied: usize,
 }
 
 impl Unsatisfied {
@@ -212,7 +219,15 @@ impl Unverified {
         if policy.is_satisfied_by(signer.as_slice()) {
             return Ok(());
         }
-        Err(Unsatisfied { shortfall: policy.shortfall(signer.as_slice()).into(), idemix_msp })
+        let tally = match policy {
+            Policy::Signature(_) => None,
+            Policy::ImplicitMeta(policy) => Some(Box::new(Tally {
+                sub_policy: policy.short_sub_policy(),
+                needed: policy.threshold(),
+                satisfied: policy.sub_policies().filter(|child| child.is_satisfied_by(signer.as_slice())).count(),
+            })),
+        };
+        Err(Unsatisfied { tally, idemix_msp })
     }
 }
 
@@ -249,13 +264,12 @@ impl fmt::Display for Unsatisfied {
             write!(formatter, "this orderer does not verify Idemix identities, such as those of MSP {id:?}; ")?;
             formatter.write_str("sign with an X.509 identity: ")?;
         }
-        match &*self.shortfall {
-            Shortfall::Rule(_) => formatter.write_str("signature set did not satisfy policy"),
-            Shortfall::SubPolicies { sub_policy, needed, satisfied, .. } => write!(
+        match self.tally.as_deref() {
+            None => formatter.write_str("signature set did not satisfy policy"),
+            Some(Tally { sub_policy, needed, satisfied }) => write!(
                 formatter,
-                "implicit policy evaluation failed - {} sub-policies were satisfied, but this policy requires {needed} \
-                 of the '{sub_policy}' sub-policies to be satisfied",
-                satisfied.len()
+                "implicit policy evaluation failed - {satisfied} sub-policies were satisfied, but this policy requires \
+                 {needed} of the '{sub_policy}' sub-policies to be satisfied"
             ),
         }
     }

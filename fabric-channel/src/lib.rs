@@ -77,6 +77,8 @@ mod x509;
 pub use fabric_proto::ecdsa::Curve;
 
 pub use block::join_block;
+#[doc(hidden)]
+pub use block::policy_fit::policy_fit_of;
 pub use block::policy_fit::{PolicyFit, PolicyFitError, name_consenters, policy_fit};
 pub use block::reject::{BlockReject, Reject};
 pub use block::verifier::BlockVerifier;

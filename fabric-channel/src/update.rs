@@ -57,6 +57,22 @@ pub use validation::{ValidationError, validate};
 /// [`UpdateError`] names the element at fault.
 pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, UpdateError> {
     let update = Update::read(envelope)?;
-    let (root, delta) = algorithm::apply(current, &update)?;
-    Ok(ProposedConfig::new(current, root, delta, update, envelope))
+    let root = algorithm::authorise(current, &update)?.rebuild();
+    Ok(ProposedConfig::new(current, root, update, envelope))
+}
+
+/// As [`propose`], but an update without effect gives only the first element that it adds. Any writer can send one, so it
+/// must not cost a copy of the configuration.
+fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<ProposedConfig, ElementKey>, UpdateError> {
+    let update = Update::read(envelope)?;
+    let overlay = algorithm::authorise(current, &update)?;
+    let root = overlay.futile_change().map_or_else(|| Ok(overlay.rebuild()), Err);
+    drop(overlay);
+    Ok(root.map(|root| ProposedConfig::new(current, root, update, envelope)))
+}
+
+/// Whether each signature of an update is by another valid identity. Stops at the first that is not.
+pub(crate) fn all_signatures_count(current: &Bundle, envelope: &Envelope) -> bool {
+    let all_count = |all: reading::Signatures<'_>| all.verdicts(current.msps()).all(|verdict| verdict.flaw.is_none());
+    Update::read(envelope).is_ok_and(|update| update.signatures().is_ok_and(all_count))
 }

@@ -50,6 +50,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
     for (key, value) in table.get_ref() {
         find_numbers(key.get_ref(), value, text, &mut numbers);
     }
+    drop(table);
     // Replacing them in the text keeps the lines for errors.
     numbers.sort_by_key(|(span, _)| span.start);
     let (mut plain, mut copied) = (String::new(), 0);

@@ -58,8 +58,21 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(NotYaml { line: 1, why: format!("is larger than {TEXT_BYTES_MAX} bytes") });
     }
+    check_marks(text)?;
     let text: String = text.split_inclusive('\n').map(with_spaces_after_colons).collect();
     parse(&text).or_else(|error| with_brackets_indented(&text).and_then(|text| parse(&text).ok()).ok_or(error))
+}
+
+/// The parser holds all that stands between brackets before it yields any of it, in some hundred bytes for each mark.
+fn check_marks(text: &str) -> Result<(), NotYaml> {
+    let bracket = text.find(['[', '{']).unwrap_or(text.len());
+    match text[bracket..].match_indices(|it| MARKS.contains(it)).nth(MARKS_MAX) {
+        None => Ok(()),
+        Some((at, _)) => Err(NotYaml {
+            line: text[..=bracket + at].lines().count(),
+            why: format!("has more than {MARKS_MAX} punctuation marks after its first bracket: shorten its lists"),
+        }),
+    }
 }
 
 fn parse(text: &str) -> Result<Node, NotYaml> {
@@ -155,6 +168,7 @@ impl Builder {
                     return Err(NotYaml { line, why: "an alias of a value that has not ended yet".to_owned() });
                 };
                 let node = Node { line, content: node.content.clone() };
+                self.values += text_bytes(&node) / COPIED_BYTES_PER_VALUE;
                 self.put(node, 0)
             }
             Event::SequenceStart(anchor, _) => self.enter(Open::List { line, anchor, items: Vec::new() }, line),
@@ -184,7 +198,7 @@ impl Builder {
 
     /// Adds a finished value to what it belongs to.
     fn put(&mut self, node: Node, anchor: usize) -> Result<Option<Node>, NotYaml> {
-        self.values += size(&node);
+        self.values += size(&node) + if anchor == 0 { 0 } else { text_bytes(&node) / COPIED_BYTES_PER_VALUE };
         if self.values > VALUES_MAX {
             return Err(NotYaml { line: node.line, why: format!("has more than {VALUES_MAX} values") });
         }
@@ -252,12 +266,18 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
 /// early.
 fn size(node: &Node) -> usize {
     match &node.content {
-        Content::Nothing => 1,
-        Content::Text(text) => 1 + text.len() / BYTES_PER_VALUE,
+        Content::Nothing | Content::Text(_) => 1,
         Content::List(items) => items.iter().map(size).sum::<usize>() + 1,
-        Content::Section(entries) => {
-            entries.iter().map(|entry| entry.key.len() / BYTES_PER_VALUE + size(&entry.value)).sum::<usize>() + 1
-        }
+        Content::Section(entries) => entries.iter().map(|entry| size(&entry.value)).sum::<usize>() + 1,
+    }
+}
+
+fn text_bytes(node: &Node) -> usize {
+    match &node.content {
+        Content::Nothing => 0,
+        Content::Text(text) => text.len(),
+        Content::List(items) => items.iter().map(text_bytes).sum(),
+        Content::Section(entries) => entries.iter().map(|entry| entry.key.len() + text_bytes(&entry.value)).sum(),
     }
 }
 
@@ -267,8 +287,10 @@ const MERGE: &str = "<<";
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 32;
 const VALUES_MAX: usize = 100_000;
-/// A long text counts as several values, so that its aliases cannot fill the memory.
-const BYTES_PER_VALUE: usize = 512;
+/// Anchors and aliases are copies. Their texts count as values too, so that they cannot fill the memory.
+const COPIED_BYTES_PER_VALUE: usize = 64;
+const MARKS: &str = ",[]{}?:!&*\"'|>-#";
+const MARKS_MAX: usize = 16_384;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -5,9 +5,13 @@ use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::config_tree::Value;
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, hashed_bytes};
-use fabric_proto::Envelope;
+use fabric_proto::common::{ConfigSignature, ConfigUpdateEnvelope, Payload};
+use fabric_proto::{Envelope, canonical, wire};
+use prost::Message as _;
 
-use crate::world::{Genesis, bftch, block_of, blocks, next_config, opened, order, replica, skips, view, wrap};
+use crate::world::{
+    FRONTEND, Genesis, bftch, block_of, blocks, count_update, next_config, opened, order, replica, skips, view, wrap,
+};
 
 #[test]
 fn a_costly_update_is_executed_at_level_4_and_skipped_unread_at_level_5() {
@@ -32,6 +36,28 @@ fn a_costly_genesis_block_opens_its_channel_at_level_4_and_is_skipped_unread_at_
         vote_and_order(&mut ordering, level, Command::OpenChannel { channel: bftch(), genesis: genesis.clone() });
         assert_eq!(ordering.chain(&bftch()).is_some(), level < Level::GUARDED);
     }
+}
+
+#[test]
+fn an_update_padded_with_signatures_is_refused_from_a_frontend_and_taken_from_a_member() {
+    let ordering = opened(&Genesis { absolute: 1 << 20, ..Genesis::free() }.block());
+    let current = ordering.chain(&bftch()).unwrap().config().clone();
+    let padded = |signatures: usize| {
+        let mut update = ConfigUpdateEnvelope::decode(count_update(&current, 7).data().clone()).unwrap();
+        let mut long = update.config_update.to_vec();
+        wire::push_content(&mut long, 15, &[0; 100_000]);
+        (update.config_update, update.signatures) = (long.into(), vec![ConfigSignature::default(); signatures]);
+        let mut payload = Payload::decode(count_update(&current, 7).payload().clone()).unwrap();
+        payload.data = update.encode_to_vec().into();
+        let update = Envelope::decode(canonical::encode(&payload.encode_to_vec(), b"signature")).unwrap();
+        let envelope = wrap(&ConfigChange::evaluate(current.bundle(), &update, ExpiryCheck::Skip).unwrap());
+        command::encode(&[Command::Config { channel: bftch(), sequence: 0, envelope }])
+    };
+    let arriving = |ordering: &Ordering, body| ordering.rules().validate_arriving(&body, FRONTEND, Verification::Full);
+    assert_eq!(arriving(&ordering, padded(64)), Ok(()));
+    assert!(arriving(&ordering, padded(1024)).unwrap_err().to_string().contains("it has 1024 signatures"));
+    assert_eq!(ordering.rules().validate(&padded(1024), FRONTEND, None, Verification::Full), Ok(()));
+    assert_eq!(arriving(&raised(ordering, Level::GUARDED), padded(1024)), Ok(()), "there it is skipped unread");
 }
 
 fn raised(mut ordering: Ordering, level: Level) -> Ordering {

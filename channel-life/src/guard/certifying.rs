@@ -2,8 +2,10 @@
 
 use std::fmt::{self, Write};
 
-use fabric_channel::{Certificate, ChannelConfig, Consenter, Msp, Policy, name_consenters};
+use fabric_channel::group_marks::MarkError;
+use fabric_channel::{Certificate, ChannelConfig, Consenter, Msp, Policy, name_consenters, policy_fit_of};
 use fabric_proto::msp::SerializedIdentity;
+use mod_smart::Voters;
 use prost::Message as _;
 
 use super::Refusal;
@@ -67,6 +69,19 @@ pub(super) fn check_migration(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Ref
          with: name the certificate in each node's local MSP",
         name_consenters(&others)
     )))
+}
+
+/// Refuses settings that ask for tentative blocks, if real signers who are no quorum satisfy the policy. The rule of
+/// execution takes a consenter's organisation from its TLS certificate.
+pub(super) fn check_tentative(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let named = then.config.named_settings().filter(|named| Some(*named) != now.config.named_settings());
+    let (true, Some(view)) = (named.is_some_and(|named| named.group().is_tentative()), &then.view) else {
+        return Ok(());
+    };
+    let signer = |it: &Consenter| then.seats.iter().find(|seat| seat.consenter.id == it.id)?.identity().cloned();
+    let fit = policy_fit_of(then.config, &signer, |set| view.is_quorum(Voters::from_bits(u128::from(set))));
+    let flaw = fit.map_or_else(|why| Some(MarkError::from(why)), |fit| fit.lighter.map(MarkError::Tentative));
+    flaw.map_or(Ok(()), |flaw| Err(Refusal::Stops(flaw.to_string())))
 }
 
 /// Why they certainly cannot certify, and the way out.

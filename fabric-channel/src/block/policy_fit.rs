@@ -7,11 +7,11 @@
 //! The analysis over-approximates the policy: any signer that could satisfy a leaf may be assigned to it, in any order
 //! of signatures. So a policy that is reported to need a quorum does need one.
 //!
-//! The result decides whether an update may name tentative blocks, and all members must agree on that. So any change of
-//! it, also of the bounds or of how steps are counted, needs a new level.
+//! The result of [`ordered_fit`] decides whether an update may name tentative blocks, and all members must agree on that. So
+//! any change of it, also of the bounds or of how steps are counted, needs a new level.
 
 use crate::config::channel_config::ChannelConfig;
-use crate::config::consenter::Consenter;
+use crate::config::consenter::{Consenter, tls_issuers};
 use crate::msp::identity::Identity;
 use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, Rule, SignaturePolicy};
 use crate::policy::principal::Principal;
@@ -42,14 +42,44 @@ pub enum PolicyFitError {
 /// # Errors
 /// [`PolicyFitError`].
 pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Result<PolicyFit, PolicyFitError> {
+    policy_fit_of(config, &|_| None, is_quorum)
+}
+
+/// As [`policy_fit`], for a caller that knows by which identities some consenters of type etcdraft sign.
+///
+/// # Errors
+/// [`PolicyFitError`].
+#[doc(hidden)]
+pub fn policy_fit_of(
+    config: &ChannelConfig,
+    known: &dyn Fn(&Consenter) -> Option<Identity>,
+    is_quorum: impl Fn(u32) -> bool,
+) -> Result<PolicyFit, PolicyFitError> {
+    fit(config, |it| known(it).map_or_else(|| Signer::of(it, config, usize::MAX), Signer::Known), is_quorum)
+}
+
+/// As released members compute it for an ordered update. Where several organizations share a TLS authority, they take
+/// every consenter for one of the first. So no block may be signed early on this result.
+pub(crate) fn ordered_fit(
+    config: &ChannelConfig,
+    is_quorum: impl Fn(u32) -> bool,
+) -> Result<PolicyFit, PolicyFitError> {
+    fit(config, |consenter| Signer::of(consenter, config, 1), is_quorum)
+}
+
+fn fit<'a>(
+    config: &'a ChannelConfig,
+    signer: impl Fn(&'a Consenter) -> Signer<'a>,
+    is_quorum: impl Fn(u32) -> bool,
+) -> Result<PolicyFit, PolicyFitError> {
     let consenters = config.consenters();
     if consenters.len() > CONSENTERS_TOLD_MAX {
         return Err(PolicyFitError::TooMany(consenters.len()));
     }
-    let signers: Vec<Signer> = consenters.iter().map(|consenter| Signer::of(consenter, config)).collect();
+    let signers: Vec<Signer<'_>> = consenters.iter().map(signer).collect();
     let mut search = Search { signers: &signers, steps_left: STEPS_MAX };
     let satisfying = search.sets_of(config.block_policy().policy())?;
-    let satisfied = satisfying.and_more();
+    let satisfied = satisfying.and_more(consenters.len());
     let is_minimal = |set: u32| bits(set).all(|bit| !is_quorum(set & !bit));
     let fewest = |sets: &mut dyn Iterator<Item = u32>| {
         let set = sets.min_by_key(|set| set.count_ones())?;
@@ -64,20 +94,24 @@ pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Re
 }
 
 /// What is known of the identity that a consenter signs with.
-enum Signer {
+enum Signer<'a> {
     /// Its configured identity.
     Known(Identity),
-    /// Some identity of this MSP: type etcdraft does not configure which.
-    Of(String),
+    /// Some identity of one of these MSPs: type etcdraft does not configure which.
+    Of(Vec<&'a str>),
     /// Any identity.
     Unknown,
 }
 
-impl Signer {
-    fn of(consenter: &Consenter, config: &ChannelConfig) -> Self {
-        let Some(msp_id) = &consenter.msp_id else { return Self::Unknown };
-        let known = consenter.identity.as_ref().and_then(|it| config.msps().identity(msp_id, &it.pem).ok());
-        known.map_or_else(|| Self::Of(msp_id.clone()), Self::Known)
+impl<'a> Signer<'a> {
+    /// On type etcdraft it is of one of the first `issuers_max` organizations that vouch for its TLS certificate.
+    fn of(consenter: &'a Consenter, config: &'a ChannelConfig, issuers_max: usize) -> Self {
+        if let (Some(msp_id), Some(named)) = (&consenter.msp_id, &consenter.identity) {
+            return config.msps().identity(msp_id, &named.pem).map_or_else(|_| Self::Of(vec![msp_id]), Self::Known);
+        }
+        let issuers = tls_issuers(&consenter.server_tls_cert, config.orderer_organizations(), config.msps());
+        let issuers: Vec<_> = issuers.take(issuers_max).collect();
+        if issuers.is_empty() { Self::Unknown } else { Self::Of(issuers) }
     }
 
     /// True if its signature could satisfy the principal.
@@ -86,7 +120,7 @@ impl Signer {
             (_, Principal::Never) => false,
             (Self::Known(identity), _) => principal.is_satisfied_by(identity),
             (Self::Of(ours), Principal::Role { msp_id, .. } | Principal::OrganizationalUnit { msp_id, .. }) => {
-                ours == msp_id
+                ours.contains(&msp_id.as_str())
             }
             (Self::Of(_), Principal::All(all)) => all.iter().all(|principal| self.may_satisfy(principal)),
             (Self::Of(_) | Self::Unknown, _) => true,
@@ -94,13 +128,13 @@ impl Signer {
     }
 }
 
-/// A family of sets of consenters, indexed by bit mask.
+/// A family of sets of consenters: a bit for each, by its mask.
 #[derive(Clone)]
-struct Sets(Vec<bool>);
+struct Sets(Vec<u32>);
 
 impl Sets {
     fn none(signers: usize) -> Self {
-        Self(vec![false; 1 << signers])
+        Self(vec![0; (1_usize << signers).div_ceil(32)])
     }
 
     /// The family that holds only the empty set.
@@ -111,22 +145,23 @@ impl Sets {
     }
 
     fn add(&mut self, set: u32) {
-        self.0[set as usize] = true;
+        self.0[set as usize / 32] |= 1 << (set % 32);
     }
 
     fn has(&self, set: u32) -> bool {
-        self.0[set as usize]
+        self.0[set as usize / 32] & (1 << (set % 32)) != 0
     }
 
     fn iter(&self) -> impl Iterator<Item = u32> {
-        (0..).zip(&self.0).filter(|(_, is_in)| **is_in).map(|(set, _)| set)
+        let words = (0_u32..).zip(&self.0).filter(|(_, word)| **word != 0);
+        words.flat_map(|(at, word)| bits(*word).map(move |bit| 32 * at + bit.trailing_zeros()))
     }
 
     /// These sets and all their supersets.
-    fn and_more(&self) -> Self {
+    fn and_more(&self, signers: usize) -> Self {
         let mut more = self.clone();
         // A set without one of its members is a smaller number, so it has been visited.
-        for set in 0..self.0.len() as u32 {
+        for set in 0..1_u32 << signers {
             if bits(set).any(|bit| more.has(set & !bit)) {
                 more.add(set);
             }
@@ -136,9 +171,11 @@ impl Sets {
 }
 
 struct Search<'a> {
-    signers: &'a [Signer],
+    signers: &'a [Signer<'a>],
     steps_left: u64,
 }
+
+type SetsOfPart<'a, S> = &'a dyn Fn(&mut S, usize) -> Result<Sets, PolicyFitError>;
 
 impl Search<'_> {
     /// The sets of signers that satisfy a policy, without signers that the policy does not use.
@@ -161,9 +198,9 @@ impl Search<'_> {
                 Ok(sets)
             }
             Rule::NOutOf { n, rules } => {
-                let sets = rules.iter().map(|rule| self.sets_of_rule(policy, rule)).collect::<Result<Vec<_>, _>>()?;
+                let part = |search: &mut Self, at: usize| search.sets_of_rule(policy, &rules[at]);
                 // One signer serves one leaf.
-                self.some_of(usize::try_from(*n).unwrap_or(0), &sets, |one, other| one & other == 0)
+                self.some_of(usize::try_from(*n).unwrap_or(0), (rules.len(), &part), |one, other| one & other == 0)
             }
         }
     }
@@ -171,29 +208,32 @@ impl Search<'_> {
     /// In Fabric a threshold of zero is met only while no child is satisfied. That is no guarantee, so the empty set
     /// counts as satisfying it here.
     fn sets_of_children(&mut self, policy: &ImplicitMetaPolicy) -> Result<Sets, PolicyFitError> {
-        let sets = policy.sub_policies().map(|child| self.sets_of(child)).collect::<Result<Vec<_>, _>>()?;
+        let children: Vec<_> = policy.sub_policies().collect();
+        let part = |search: &mut Self, at: usize| search.sets_of(children[at]);
         // One signer may serve every child.
-        self.some_of(policy.threshold(), &sets, |_, _| true)
+        self.some_of(policy.threshold(), (children.len(), &part), |_, _| true)
     }
 
-    /// All unions of one set from each of `count` different parts.
+    /// All unions of one set from each of `count` different parts. The sets of a part take up to 8 KiB, so they are
+    /// made one at a time.
     fn some_of(
         &mut self,
         count: usize,
-        parts: &[Sets],
+        (parts, sets_of_part): (usize, SetsOfPart<'_, Self>),
         go_together: impl Fn(u32, u32) -> bool,
     ) -> Result<Sets, PolicyFitError> {
         let signers = self.signers.len();
-        if count > parts.len() {
+        if count > parts {
+            // Their steps count all the same.
+            (0..parts).try_for_each(|at| sets_of_part(self, at).map(drop))?;
             return Ok(Sets::none(signers));
         }
-        self.take_steps((count as u64 + 1) << signers)?;
+        self.take_steps((count as u64 * (parts as u64 + 1) + 1).saturating_mul(1 << signers))?;
         let mut by_count = vec![Sets::none(signers); count + 1];
         by_count[0] = Sets::nobody(signers);
-        for part in parts {
-            let part: Vec<u32> = part.iter().collect();
+        for at in 0..parts {
+            let part: Vec<u32> = sets_of_part(self, at)?.iter().collect();
             for have in (0..count).rev() {
-                self.take_steps(1 << signers)?;
                 for one in by_count[have].clone().iter() {
                     self.take_steps(part.len() as u64)?;
                     for other in part.iter().filter(|other| go_together(one, **other)) {
@@ -213,7 +253,7 @@ impl Search<'_> {
 
 /// The bits of a set, one at a time.
 fn bits(set: u32) -> impl Iterator<Item = u32> {
-    (0..u32::BITS).map(|at| 1 << at).filter(move |bit| set & bit != 0)
+    (0..u32::BITS - set.leading_zeros()).map(|at| 1 << at).filter(move |bit| set & bit != 0)
 }
 
 /// Formats ids for display: `consenters 1, 2 and 5`.

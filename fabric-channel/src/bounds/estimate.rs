@@ -5,10 +5,8 @@
 //! compute the same, whatever their compiler. So they change only with a level.
 
 use fabric_proto::msp::msp_principal::Classification;
-use fabric_proto::wire;
 
-use super::last;
-use crate::config::config_tree::contents;
+use crate::config::config_tree::{ConfigTree, Group, contents, last_content as last, last_int32};
 use crate::limits::{CONSENTERS_MAX, GROUP_DEPTH_MAX, POLICY_DEPTH_MAX};
 
 /// The cost of some groups. Every term is at most the product of two lengths of one message, which fits 64 bits.
@@ -29,6 +27,13 @@ impl Estimate {
     pub(super) fn of_roots<'a>(roots: impl Iterator<Item = &'a [u8]>) -> Self {
         let mut estimate = Self::default();
         roots.for_each(|root| estimate.add_group(root, "/Channel".len() as u64, 0));
+        estimate
+    }
+
+    /// The same as of its encoding.
+    pub(super) fn of_tree(tree: &ConfigTree) -> Self {
+        let mut estimate = Self::default();
+        tree.root.iter().for_each(|root| estimate.add_decoded(root, "/Channel".len() as u64));
         estimate
     }
 
@@ -56,9 +61,8 @@ impl Estimate {
             let mut members = 0;
             for entry in contents(group, kind) {
                 let name = last(entry, 1);
-                let path = path + 1 + name.len() as u64;
+                let path = self.add_element(path, name);
                 members += 1;
-                self.memory += ELEMENT + PATH_BYTE * path;
                 for part in contents(entry, 2) {
                     match kind {
                         GROUPS => self.add_group(part, path, depth + 1),
@@ -67,9 +71,36 @@ impl Estimate {
                     }
                 }
             }
-            if members > 0 {
-                self.memory += MAP.max(MAP_ENTRY * members);
-            }
+            self.add_map(members);
+        }
+    }
+
+    fn add_decoded(&mut self, group: &Group, path: u64) {
+        for (name, child) in &group.groups {
+            let path = self.add_element(path, name.as_bytes());
+            self.add_decoded(child, path);
+        }
+        for (name, value) in &group.values {
+            self.add_element(path, name.as_bytes());
+            self.add_value(name.as_bytes(), &value.value);
+        }
+        for (name, entry) in &group.policies {
+            self.add_element(path, name.as_bytes());
+            entry.policy.iter().for_each(|body| self.add_policy(&body.value));
+        }
+        [group.groups.len(), group.values.len(), group.policies.len()].into_iter().for_each(|it| self.add_map(it));
+    }
+
+    /// Returns the length of its path.
+    fn add_element(&mut self, group_path: u64, name: &[u8]) -> u64 {
+        let path = group_path + 1 + name.len() as u64;
+        self.memory += ELEMENT + PATH_BYTE * path;
+        path
+    }
+
+    fn add_map(&mut self, members: usize) {
+        if members > 0 {
+            self.memory += MAP.max(MAP_ENTRY * members as u64);
         }
     }
 
@@ -117,10 +148,7 @@ impl Estimate {
 
     fn add_principal(&mut self, principal: &[u8], depth: usize) {
         self.memory += PRINCIPAL;
-        let kinds = wire::fields(principal).flatten().filter(|field| field.number == 1);
-        // An `int32` is the lower half of the varint.
-        let kind = kinds.filter_map(|field| field.varint()).last().unwrap_or_default() as i32;
-        match Classification::try_from(kind) {
+        match Classification::try_from(last_int32(principal, 1).unwrap_or_default()) {
             Ok(Classification::Identity) => self.identities += 1,
             Ok(Classification::Combined) if depth < POLICY_DEPTH_MAX => {
                 let combined = last(principal, 2);
@@ -151,7 +179,7 @@ const UNITS: u64 = 7;
 const TLS_ROOTS: u64 = 9;
 const TLS_INTERMEDIATES: u64 = 10;
 
-/// An evaluation holds four copies of a tree, and a `BTreeMap` of one member has room for eleven.
+/// An evaluation holds several forms of a tree, and a `BTreeMap` of one member has room for eleven.
 const MAP: u64 = 6_000;
 const MAP_ENTRY: u64 = 1_200;
 const ELEMENT: u64 = 256;

@@ -7,35 +7,36 @@
 //! docs/fabric-contract.md#channel-msps.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use fabric_proto::ChannelId;
 use fabric_proto::common::{
-    BlockDataHashingStructure, Capabilities, Config, ConfigGroup, Consortium, HashingAlgorithm, OrdererAddresses,
-    Orderers, Policy,
+    BlockDataHashingStructure, Capabilities, Config, Consortium, HashingAlgorithm, Orderers, Policy,
 };
 use fabric_proto::protos::{Acls, AnchorPeers};
 
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ApplicationCapabilities, ChannelCapabilities};
-use crate::config::config_tree::ConfigTree;
+use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::group_values::GroupValues;
 use crate::config::group_values::read_msp;
 use crate::config::names::is_legal_name;
 use crate::config::orderer_group::OrdererGroup;
 use crate::limits::GROUP_DEPTH_MAX;
-use crate::msp::manager::Msps;
+use crate::msp::manager::{Msps, MspsBuilder};
 use crate::policy::tree::PolicyTree;
 
 /// A valid channel configuration.
 #[derive(Debug, Clone)]
 pub struct Bundle {
     channel_id: ChannelId,
-    tree: ConfigTree,
-    config: Config,
+    tree: Arc<ConfigTree>,
+    /// Made when it is asked for, which no node does.
+    config: OnceLock<Config>,
     capabilities: ChannelCapabilities,
     orderer_addresses: Vec<String>,
     consortium: Option<String>,
-    orderer: Option<OrdererGroup>,
+    orderer: Option<Arc<OrdererGroup>>,
     application: Option<ApplicationGroup>,
     consortiums: Option<Consortiums>,
     msps: Msps,
@@ -60,7 +61,7 @@ impl Bundle {
     /// # Errors
     /// [`BundleError`], the first rule that is broken.
     pub fn new(channel_id: &str, config: &Config) -> Result<Self, BundleError> {
-        Self::build(channel_id, ConfigTree::from(config), config.clone())
+        Self::from_tree(channel_id, ConfigTree::from(config))
     }
 
     /// Parses and validates a configuration, keeping its unknown fields for later updates.
@@ -68,12 +69,16 @@ impl Bundle {
     /// # Errors
     /// [`BundleError`], the first rule that is broken.
     pub fn from_tree(channel_id: &str, tree: ConfigTree) -> Result<Self, BundleError> {
-        let config = Config::from(&tree);
-        Self::build(channel_id, tree, config)
+        Self::build(channel_id, Arc::new(tree), None)
     }
 
-    fn build(channel_id: &str, tree: ConfigTree, config: Config) -> Result<Self, BundleError> {
-        let root = config.channel_group.as_ref().ok_or(BundleError::NoChannelGroup)?;
+    /// As [`Self::from_tree`], for a later configuration of this channel. Both share the MSPs that are the same.
+    pub(crate) fn followed_by(&self, tree: Arc<ConfigTree>) -> Result<Self, BundleError> {
+        Self::build(self.channel_id.as_str(), tree, Some(&self.msps))
+    }
+
+    fn build(channel_id: &str, tree: Arc<ConfigTree>, earlier: Option<&Msps>) -> Result<Self, BundleError> {
+        let root = tree.root.as_ref().ok_or(BundleError::NoChannelGroup)?;
         let channel_id = ChannelId::new(channel_id)?;
         check_capability_order(root)?;
         check_names(CHANNEL, root, 0)?;
@@ -85,23 +90,24 @@ impl Bundle {
         let consortium: Consortium = values.message("Consortium")?;
         values.check::<Orderers>("Orderers")?;
 
-        let mut msps = Msps::new(capabilities.msp_version());
+        let mut msps = MspsBuilder::new(capabilities.msp_version(), earlier);
         let mut orderer = None;
         let mut application = None;
         let mut consortiums = None;
         for (name, group) in &root.groups {
             match name.as_str() {
                 "Application" => application = Some(read_application(group, &mut msps)?),
-                "Orderer" => orderer = Some(OrdererGroup::read(group, &capabilities, &mut msps)?),
+                "Orderer" => orderer = Some(Arc::new(OrdererGroup::read(group, &capabilities, &mut msps)?)),
                 "Consortiums" => consortiums = Some(read_consortiums(group, &mut msps)?),
                 _ => return Err(BundleError::DisallowedGroup(name.clone())),
             }
         }
-        let policies = PolicyTree::compile(root, &msps)?;
+        let msps = msps.finish();
+        let policies = PolicyTree::of_root(root, &msps)?;
         Ok(Self {
             channel_id,
             tree,
-            config,
+            config: OnceLock::new(),
             capabilities,
             orderer_addresses,
             consortium: Some(consortium.name).filter(|name| !name.is_empty()),
@@ -122,7 +128,7 @@ impl Bundle {
     /// How many configuration updates led here; 0 in the genesis block.
     #[must_use]
     pub fn sequence(&self) -> u64 {
-        self.config.sequence
+        self.tree.sequence
     }
 
     /// The configuration without loss: what updates work on.
@@ -134,7 +140,7 @@ impl Bundle {
     /// The configuration as a generated message, without unknown fields.
     #[must_use]
     pub fn config(&self) -> &Config {
-        &self.config
+        self.config.get_or_init(|| Config::from(&*self.tree))
     }
 
     /// Capabilities of the channel group.
@@ -158,7 +164,11 @@ impl Bundle {
     /// The orderer group; every channel that is ordered has one.
     #[must_use]
     pub fn orderer(&self) -> Option<&OrdererGroup> {
-        self.orderer.as_ref()
+        self.orderer.as_deref()
+    }
+
+    pub(crate) fn shared_orderer(&self) -> Option<Arc<OrdererGroup>> {
+        self.orderer.clone()
     }
 
     /// The group `/Channel/Application`, if there is one.
@@ -184,7 +194,7 @@ impl Bundle {
     }
 }
 
-fn read_application(group: &ConfigGroup, msps: &mut Msps) -> Result<ApplicationGroup, BundleError> {
+fn read_application(group: &Group, msps: &mut MspsBuilder<'_>) -> Result<ApplicationGroup, BundleError> {
     let path = format!("{CHANNEL}/Application");
     let values = GroupValues::read(&path, group, &["ACLs", "Capabilities"])?;
     let capabilities = ApplicationCapabilities::new(values.message("Capabilities")?);
@@ -203,7 +213,7 @@ fn read_application(group: &ConfigGroup, msps: &mut Msps) -> Result<ApplicationG
 }
 
 /// Validates the group Consortiums and adds the MSPs of its organizations.
-fn read_consortiums(group: &ConfigGroup, msps: &mut Msps) -> Result<Consortiums, BundleError> {
+fn read_consortiums(group: &Group, msps: &mut MspsBuilder<'_>) -> Result<Consortiums, BundleError> {
     let mut consortiums = Consortiums::new();
     for (name, consortium) in &group.groups {
         let path = format!("{CHANNEL}/Consortiums/{name}");
@@ -235,7 +245,7 @@ fn read_orderer_addresses(
     values: &GroupValues<'_>,
     capabilities: &ChannelCapabilities,
 ) -> Result<Vec<String>, BundleError> {
-    let addresses = values.message::<OrdererAddresses>("OrdererAddresses")?.addresses;
+    let addresses = values.addresses("OrdererAddresses")?;
     if addresses.is_empty() && !capabilities.has_org_endpoints() {
         return Err(BundleError::NoOrdererAddresses);
     }
@@ -247,8 +257,8 @@ fn read_orderer_addresses(
 
 /// The orderer group needs capabilities before any other group may have them, so that orderers can refuse what they do
 /// not support.
-fn check_capability_order(root: &ConfigGroup) -> Result<(), BundleError> {
-    let has_capabilities = |group: &ConfigGroup| group.values.contains_key("Capabilities");
+fn check_capability_order(root: &Group) -> Result<(), BundleError> {
+    let has_capabilities = |group: &Group| group.values.contains_key("Capabilities");
     let Some(orderer) = root.groups.get("Orderer") else {
         return Ok(());
     };
@@ -265,7 +275,7 @@ fn check_capability_order(root: &ConfigGroup) -> Result<(), BundleError> {
 }
 
 /// Checks the names of all groups, values and policies in the tree.
-fn check_names(path: &str, group: &ConfigGroup, depth: usize) -> Result<(), BundleError> {
+fn check_names(path: &str, group: &Group, depth: usize) -> Result<(), BundleError> {
     if depth > GROUP_DEPTH_MAX {
         return Err(BundleError::TooDeep { path: path.to_owned() });
     }

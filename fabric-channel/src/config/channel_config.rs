@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fabric_proto::common::{Block, Config, policy};
+use bytes::Bytes;
+use fabric_proto::common::{Block, Config, SignaturePolicyEnvelope, policy};
 use fabric_proto::etcdraft::ConfigMetadata;
 use fabric_proto::orderer::consensus_type::State;
 use fabric_proto::{ChannelId, Envelope, go};
@@ -19,7 +20,7 @@ use crate::config::bft_options::{BftOptions, BftOptionsError};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::OrdererCapabilities;
-use crate::config::config_tree::contents;
+use crate::config::config_tree::{PolicyBody, contents};
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::named_settings::{NamedSettings, SettingsMarkError};
@@ -32,7 +33,9 @@ use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
 #[derive(Debug, Clone)]
 pub struct ChannelConfig {
     bundle: Arc<Bundle>,
-    orderer: OrdererGroup,
+    orderer: Arc<OrdererGroup>,
+    /// A copy of the few that it may have: a `const fn` cannot look into an `Arc`.
+    capabilities: OrdererCapabilities,
     consensus: ConsensusType,
     state: ConsensusState,
     consenters: Vec<Consenter>,
@@ -147,7 +150,7 @@ impl ChannelConfig {
 
     /// The same without a copy of a bundle that the caller keeps.
     pub(crate) fn from_shared(bundle: Arc<Bundle>) -> Result<Self, ConfigError> {
-        let orderer = bundle.orderer().ok_or(ConfigError::NoOrdererGroup)?.clone();
+        let orderer = bundle.shared_orderer().ok_or(ConfigError::NoOrdererGroup)?;
         check_capabilities(&bundle, &orderer)?;
         count_consenters(&bundle, &orderer)?;
         let consensus = read_consensus_type(&bundle, &orderer)?;
@@ -160,6 +163,7 @@ impl ChannelConfig {
         Ok(Self {
             state: read_state(&orderer)?,
             named_settings: orderer.capabilities.settings()?,
+            capabilities: orderer.capabilities.clone(),
             bundle,
             orderer,
             consensus,
@@ -215,7 +219,7 @@ impl ChannelConfig {
     /// The capabilities of the orderer group, with the group marks.
     #[must_use]
     pub const fn orderer_capabilities(&self) -> &OrdererCapabilities {
-        &self.orderer.capabilities
+        &self.capabilities
     }
 
     /// The shared settings that it names. They override those of nodes and frontends.
@@ -317,10 +321,8 @@ impl ChannelConfig {
         let derived = policy_of_mapping(mapping);
         let configured = self
             .bundle
-            .config()
-            .channel_group
-            .as_ref()
-            .and_then(|root| root.groups.get("Orderer"))
+            .tree()
+            .group("Orderer")
             .and_then(|orderer| orderer.policies.get("BlockValidation"))
             .and_then(|entry| entry.policy.as_ref());
         let is_bft = matches!(self.consensus, ConsensusType::Bft { .. });
@@ -329,14 +331,12 @@ impl ChannelConfig {
 }
 
 /// Compares two signature policies by their decoded content, not by their encoding.
-fn is_same_signature_policy(left: &fabric_proto::common::Policy, right: &fabric_proto::common::Policy) -> bool {
-    let decode = |message: &fabric_proto::common::Policy| {
-        go::decode::<fabric_proto::common::SignaturePolicyEnvelope>(message.value.clone()).ok()
-    };
+fn is_same_signature_policy(left: &PolicyBody, right: &fabric_proto::common::Policy) -> bool {
+    let decode = |value: &Bytes| go::decode::<SignaturePolicyEnvelope>(value.clone()).ok();
     let signature = i32::from(policy::PolicyType::Signature);
-    left.r#type == signature
+    left.kind == signature
         && right.r#type == signature
-        && decode(left).is_some_and(|policy| Some(policy) == decode(right))
+        && decode(&left.value).is_some_and(|policy| Some(policy) == decode(&right.value))
 }
 
 /// The bundle in a configuration block, without the checks that are specific to ordering.

@@ -20,7 +20,8 @@ use thiserror::Error;
 
 use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
 
-pub(crate) use decode::{Decoder, contents, read_text};
+pub(crate) use decode::{Decoder, contents, last_content, last_int32, read_text};
+pub(crate) use encode::Encoder;
 pub use unknown::UnknownFields;
 
 /// The message `Config`: a whole configuration and how many updates led to it. Unknown fields of this outermost message

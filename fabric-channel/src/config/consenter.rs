@@ -12,6 +12,7 @@ use fabric_proto::common::{Consenter as MappingEntry, Orderers};
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter as RaftEntry};
 use thiserror::Error;
 
+use crate::config::config_tree::contents;
 use crate::config::orderer_group::OrdererOrganization;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
@@ -28,7 +29,7 @@ pub struct Consenter {
     /// The port at which other replicas reach it.
     pub port: u16,
     /// Its organization's MSP; on etcdraft the one whose TLS authorities issued its server certificate, if there is
-    /// one.
+    /// one: the first of several, and none with an ID above 4 KiB. Its node may sign as a member of another.
     pub msp_id: Option<String>,
     /// Its signing identity, only on type BFT.
     pub identity: Option<ConsenterIdentity>,
@@ -188,18 +189,26 @@ fn read_raft_entry(
     msps: &Msps,
 ) -> Result<Consenter, ConsentersError> {
     let server_tls_cert = read_certificate(id, "server TLS certificate", &entry.server_tls_cert)?;
-    let issuer = organizations
-        .values()
-        .find(|organization| msps.msp(&organization.msp_id).is_some_and(|msp| msp.has_issued_tls(&server_tls_cert)));
+    let issuer = tls_issuers(&server_tls_cert, organizations, msps).next();
     Ok(Consenter {
         id,
         host: read_host(id, &entry.host)?,
         port: read_port(id, entry.port)?,
-        msp_id: issuer.map(|organization| organization.msp_id.clone()),
+        msp_id: issuer.filter(|id| id.len() <= COPIED_ID_BYTES_MAX).map(str::to_owned),
         identity: None,
         client_tls_cert: read_certificate(id, "client TLS certificate", &entry.client_tls_cert)?,
         server_tls_cert,
     })
+}
+
+/// The MSPs of the organizations whose TLS authorities have issued a certificate.
+pub(crate) fn tls_issuers<'a>(
+    certificate: &Certificate,
+    organizations: &'a BTreeMap<String, OrdererOrganization>,
+    msps: &Msps,
+) -> impl Iterator<Item = &'a str> {
+    let ids = organizations.values().map(|organization| organization.msp_id.as_str());
+    ids.filter(|id| msps.msp(id).is_some_and(|msp| msp.has_issued_tls(certificate)))
 }
 
 fn read_host(id: u32, host: &str) -> Result<String, ConsentersError> {
@@ -216,3 +225,14 @@ fn read_port(id: u32, port: u32) -> Result<u16, ConsentersError> {
 fn read_certificate(id: u32, what: &'static str, pem: &[u8]) -> Result<Certificate, ConsentersError> {
     Certificate::from_pem(pem).map_err(|why| ConsentersError::Certificate { id, what, why })
 }
+
+/// True if a list has too many consenters to be used, and entries too short for a certificate. Decoded, each would take
+/// over a hundred bytes.
+pub(crate) fn is_stuffed(list: &[u8]) -> bool {
+    contents(list, 1).count() > (4 * CONSENTERS_MAX).max(list.len() / ENTRY_BYTES_MIN)
+}
+
+const ENTRY_BYTES_MIN: usize = 64;
+
+/// The configuration holds an ID once, and each consenter gets a copy.
+const COPIED_ID_BYTES_MAX: usize = 4 << 10;

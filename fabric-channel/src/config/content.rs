@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use fabric_proto::canonical;
 use fabric_proto::common::Envelope;
-use fabric_proto::wire::{self, push_content};
+use fabric_proto::wire;
 use prost::Message as _;
 
-use crate::config::config_tree::{ConfigTree, Decoder, TreeError};
+use crate::config::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
 
 /// The message `ConfigEnvelope`, its configuration kept without loss.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -23,8 +23,20 @@ impl ConfigContent {
     /// # Errors
     /// [`TreeError`].
     pub fn decode(bytes: &Bytes) -> Result<Self, TreeError> {
+        Self::read(bytes, Decoder::new(bytes))
+    }
+
+    /// As [`Self::decode`], for a caller that needs only the sequence or the update. The root group has no members.
+    ///
+    /// # Errors
+    /// [`TreeError`], the same.
+    #[doc(hidden)]
+    pub fn outline(bytes: &Bytes) -> Result<Self, TreeError> {
+        Self::read(bytes, Decoder::without_members(bytes))
+    }
+
+    fn read<'a>(bytes: &'a Bytes, mut decoder: Decoder<'a>) -> Result<Self, TreeError> {
         let mut content = Self::default();
-        let mut decoder = Decoder::new(bytes);
         for field in wire::fields(bytes) {
             let field = field?;
             match (field.number, field.content()) {
@@ -43,13 +55,15 @@ impl ConfigContent {
     /// The data of a CONFIG payload in canonical form, equal on every replica.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        if let Some(config) = &self.config {
-            push_content(&mut out, 1, &config.encode());
-        }
-        if let Some(update) = &self.last_update {
-            push_content(&mut out, 2, &canonical::encode(&update.payload, &update.signature));
-        }
-        out
+        encode(self.config.as_ref(), self.last_update.as_ref())
     }
+}
+
+/// [`ConfigContent::encode`] of borrowed parts.
+pub(crate) fn encode(config: Option<&ConfigTree>, last_update: Option<&Envelope>) -> Vec<u8> {
+    let update = last_update.map(|update| canonical::encode(&update.payload, &update.signature));
+    Encoder::run(&|out| {
+        config.iter().for_each(|config| out.message(1, &|out| config.write(out)));
+        update.iter().for_each(|update| out.message(2, &|out| out.raw(update)));
+    })
 }

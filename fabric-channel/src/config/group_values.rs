@@ -5,23 +5,24 @@
 //! used. See docs/fabric-contract.md#valid-configurations.
 
 use bytes::Bytes;
-use fabric_proto::common::ConfigGroup;
+use fabric_proto::common::OrdererAddresses;
 use fabric_proto::msp::MspConfig;
 use fabric_proto::{go, wire};
 use prost::{Message, Name};
 
 use crate::config::bundle_error::BundleError;
-use crate::msp::manager::Msps;
+use crate::config::config_tree::{Group, contents};
+use crate::msp::manager::MspsBuilder;
 
 /// The values of a group, with the group's path for errors.
 pub(crate) struct GroupValues<'a> {
     path: String,
-    group: &'a ConfigGroup,
+    group: &'a Group,
 }
 
 impl<'a> GroupValues<'a> {
     /// Refuses keys that are not in `allowed`. `path` is absolute: `/Channel/Orderer`.
-    pub(crate) fn read(path: impl Into<String>, group: &'a ConfigGroup, allowed: &[&str]) -> Result<Self, BundleError> {
+    pub(crate) fn read(path: impl Into<String>, group: &'a Group, allowed: &[&str]) -> Result<Self, BundleError> {
         let path = path.into();
         let stranger = group.values.keys().find(|key| !allowed.contains(&key.as_str()));
         if let Some(key) = stranger {
@@ -73,6 +74,15 @@ impl<'a> GroupValues<'a> {
         self.decode(key, bytes.slice(..kept.map(|field| field.raw().len()).sum::<usize>()))
     }
 
+    /// The list in an `OrdererAddresses`. It gets no room to grow, since an entry may have two bytes.
+    pub(crate) fn addresses(&self, key: &str) -> Result<Vec<String>, BundleError> {
+        self.check::<OrdererAddresses>(key)?;
+        let bytes = self.bytes(key);
+        let mut addresses = Vec::with_capacity(contents(&bytes, 1).count());
+        addresses.extend(contents(&bytes, 1).map(|address| String::from_utf8_lossy(address).into_owned()));
+        Ok(addresses)
+    }
+
     fn decode<M: Message + Default + Name>(&self, key: &str, bytes: Bytes) -> Result<M, BundleError> {
         go::decode::<M>(bytes).map_err(|why| BundleError::MalformedValue {
             path: self.path.clone(),
@@ -92,7 +102,7 @@ impl<'a> GroupValues<'a> {
 }
 
 /// Reads the MSP of an organization and returns its ID.
-pub(crate) fn read_msp(values: &GroupValues<'_>, msps: &mut Msps) -> Result<String, BundleError> {
+pub(crate) fn read_msp(values: &GroupValues<'_>, msps: &mut MspsBuilder<'_>) -> Result<String, BundleError> {
     values.message::<MspConfig>("MSP")?;
-    msps.add_encoded(&values.bytes("MSP")).map_err(|why| BundleError::Msp { path: values.path().to_owned(), why })
+    msps.add(&values.bytes("MSP")).map_err(|why| BundleError::Msp { path: values.path().to_owned(), why })
 }

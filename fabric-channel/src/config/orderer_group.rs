@@ -6,17 +6,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fabric_proto::common::{Capabilities, ConfigGroup, OrdererAddresses, Orderers};
+use fabric_proto::common::{Capabilities, Orderers};
 use fabric_proto::orderer::{
     BatchSize as BatchSizeMessage, BatchTimeout, ChannelRestrictions, ConsensusType, KafkaBrokers,
 };
 
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ChannelCapabilities, OrdererCapabilities};
+use crate::config::config_tree::Group;
 use crate::config::go_duration;
 use crate::config::group_values::{GroupValues, read_msp};
 use crate::limits::CONSENTERS_MAX;
-use crate::msp::manager::Msps;
+use crate::msp::manager::MspsBuilder;
 
 /// How envelopes are cut into blocks. All fields are positive, and `preferred_max_bytes` is at most
 /// `absolute_max_bytes`.
@@ -54,9 +55,9 @@ pub struct OrdererGroup {
 
 impl OrdererGroup {
     pub(crate) fn read(
-        group: &ConfigGroup,
+        group: &Group,
         channel: &ChannelCapabilities,
-        msps: &mut Msps,
+        msps: &mut MspsBuilder<'_>,
     ) -> Result<Self, BundleError> {
         let values = GroupValues::read(ORDERER, group, &ORDERER_KEYS)?;
         values.message::<ChannelRestrictions>("ChannelRestrictions")?;
@@ -104,16 +105,16 @@ impl OrdererGroup {
 
 fn read_organization(
     name: &str,
-    group: &ConfigGroup,
+    group: &Group,
     channel: &ChannelCapabilities,
-    msps: &mut Msps,
+    msps: &mut MspsBuilder<'_>,
 ) -> Result<OrdererOrganization, BundleError> {
     let path = format!("{ORDERER}/{name}");
     let values = GroupValues::read(path.clone(), group, &["MSP", "Endpoints"])?.without_groups()?;
     if values.has("Endpoints") && !channel.has_org_endpoints() {
         return Err(BundleError::EndpointsWithoutCapability { path });
     }
-    let endpoints = values.message::<OrdererAddresses>("Endpoints")?.addresses;
+    let endpoints = values.addresses("Endpoints")?;
     let msp_id = read_msp(&values, msps)?;
     if endpoints.is_empty() && channel.has_bft() {
         return Err(BundleError::NoEndpoints { path });

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::config::config_tree::contents;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::public_key::PublicKey;
 use crate::msp::version::MspVersion;
@@ -18,9 +19,10 @@ pub(crate) fn name_of(definition: &Bytes, version: MspVersion) -> Option<String>
         return None;
     }
     let definition = Definition::decode(definition.clone()).ok()?;
-    let key = IssuerKey::decode(definition.issuer_key).ok()?;
+    let key = &definition.issuer_key;
+    IssuerKey::decode(key.clone()).ok()?;
     let revocation_key = PublicKey::from_spki(&pem::first_block(&definition.revocation_key)?).ok()?;
-    let is_whole = key.attributes == ATTRIBUTES && key.attribute_points.len() >= ATTRIBUTES.len();
+    let is_whole = contents(key, 1).eq(ATTRIBUTES.map(str::as_bytes)) && contents(key, 4).count() >= ATTRIBUTES.len();
     (is_whole && matches!(revocation_key.algorithm(), KeyAlgorithm::Ecdsa(_))).then_some(definition.name)
 }
 
@@ -34,12 +36,13 @@ struct Definition {
     revocation_key: Bytes,
 }
 
+/// Both fields are lists. Read as single values, they parse alike and take no memory for each entry.
 #[derive(Clone, PartialEq, Message)]
 struct IssuerKey {
-    #[prost(string, repeated, tag = "1")]
-    attributes: Vec<String>,
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    attribute_points: Vec<Bytes>,
+    #[prost(string, tag = "1")]
+    attribute: String,
+    #[prost(bytes = "bytes", tag = "4")]
+    attribute_point: Bytes,
 }
 
 /// The attributes of Fabric's credentials, in the order that it requires.

@@ -6,6 +6,7 @@
 //! docs/fabric-contract.md#valid-configurations and docs/fabric-contract.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fabric_proto::msp::{MspConfig, SerializedIdentity};
@@ -13,6 +14,7 @@ use fabric_proto::{go, wire};
 use prost::Message as _;
 use thiserror::Error;
 
+use crate::config::config_tree::last_content;
 use crate::msp::idemix;
 use crate::msp::identity::{self, Identity, IdentityKey};
 use crate::msp::identity_cache::KnownIdentities;
@@ -26,7 +28,7 @@ use crate::unknown_fields::by_number;
 #[derive(Debug, Clone)]
 pub struct Msps {
     version: MspVersion,
-    members: BTreeMap<String, Member>,
+    members: BTreeMap<String, Arc<Member>>,
     known: KnownIdentities,
 }
 
@@ -99,6 +101,11 @@ impl Msps {
     /// [`MspsError`].
     pub fn add_encoded(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
         let definition = Definition::read(encoded).ok_or(MspError::Malformed)?;
+        let (id, member) = self.set_up(definition)?;
+        self.insert(id, Arc::new(member))
+    }
+
+    fn set_up(&self, definition: Definition) -> Result<(String, Member), MspsError> {
         let (id, msp) = match definition.known.r#type {
             TYPE_IDEMIX if self.version >= MspVersion::V3_0 => return Err(MspsError::IdemixUnderV3),
             TYPE_IDEMIX => {
@@ -110,14 +117,18 @@ impl Msps {
                 (msp.id().to_owned(), Some(msp))
             }
         };
+        Ok((id, Member { definition, msp }))
+    }
+
+    fn insert(&mut self, id: String, member: Arc<Member>) -> Result<String, MspsError> {
         if let Some(known) = self.members.get(&id) {
-            if known.definition != definition {
+            if known.definition != member.definition {
                 return Err(MspsError::Conflict(id));
             }
         } else {
             // The set now differs from that of any clone, so it needs its own cache.
             self.known = KnownIdentities::default();
-            self.members.insert(id.clone(), Member { definition, msp });
+            self.members.insert(id.clone(), member);
         }
         if id.is_empty() {
             return Err(MspError::EmptyId.into());
@@ -174,7 +185,7 @@ impl Msps {
     }
 
     fn read(&self, msp_id: &str, id_bytes: &[u8]) -> Result<Identity, IdentityError> {
-        match self.members.get(msp_id) {
+        match self.members.get(msp_id).map(Arc::as_ref) {
             None => Err(IdentityError::UnknownMsp(msp_id.to_owned())),
             Some(Member { msp: None, .. }) => Err(IdentityError::UnsupportedMsp(msp_id.to_owned())),
             Some(Member { msp: Some(msp), .. }) => msp.deserialise(id_bytes),
@@ -212,6 +223,35 @@ impl Msps {
             }
         }
         accepted
+    }
+}
+
+/// Collects the MSPs of a configuration. One that an earlier configuration defines in the same way is not set up again.
+pub(crate) struct MspsBuilder<'a> {
+    msps: Msps,
+    earlier: Option<&'a Msps>,
+}
+
+impl<'a> MspsBuilder<'a> {
+    pub(crate) fn new(version: MspVersion, earlier: Option<&'a Msps>) -> Self {
+        Self { msps: Msps::new(version), earlier: earlier.filter(|earlier| earlier.version == version) }
+    }
+
+    /// As [`Msps::add_encoded`].
+    pub(crate) fn add(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
+        let same = self.earlier.and_then(|earlier| {
+            let definition = Definition::read(encoded)?;
+            let name = std::str::from_utf8(last_content(&definition.known.config, 1)).ok()?;
+            earlier.members.get_key_value(name).filter(|(_, member)| member.definition == definition)
+        });
+        match same {
+            Some((id, member)) => self.msps.insert(id.clone(), Arc::clone(member)),
+            None => self.msps.add_encoded(encoded),
+        }
+    }
+
+    pub(crate) fn finish(self) -> Msps {
+        self.msps
     }
 }
 

@@ -7,13 +7,15 @@
 //! Signature policies are greedy and never backtrack, exactly as in Fabric: a cleverer evaluation would accept
 //! configurations that peers refuse. See docs/fabric-contract.md#policies.
 
+mod encoded;
+
 use std::fmt;
 use std::sync::Arc;
 
+use fabric_proto::common::SignaturePolicyEnvelope;
 use fabric_proto::common::implicit_meta_policy::Rule as MetaRule;
-use fabric_proto::common::signature_policy::{NOutOf, Type as RuleType};
-use fabric_proto::common::{SignaturePolicy as RuleMessage, SignaturePolicyEnvelope};
 use fabric_proto::go;
+use prost::Message as _;
 use thiserror::Error;
 
 use crate::limits::POLICY_DEPTH_MAX;
@@ -90,6 +92,7 @@ impl Policy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignaturePolicy {
     rule: Rule,
+    /// Those that a leaf points at.
     principals: Vec<Principal>,
     /// For each principal, how many identities the MSPs allow that satisfy it, at the most.
     holders_max: Vec<usize>,
@@ -110,8 +113,8 @@ impl SignaturePolicy {
     /// # Errors
     /// [`PolicyError`].
     pub fn from_bytes(bytes: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
-        let envelope = go::decode::<SignaturePolicyEnvelope>(bytes).map_err(|_| PolicyError::Malformed)?;
-        Self::compile(&envelope, msps)
+        encoded::check_form(bytes)?;
+        Self::read(bytes, msps)
     }
 
     /// Compiles a policy against the MSPs of a channel.
@@ -119,14 +122,7 @@ impl SignaturePolicy {
     /// # Errors
     /// [`PolicyError`].
     pub fn compile(envelope: &SignaturePolicyEnvelope, msps: &Msps) -> Result<Self, PolicyError> {
-        if envelope.version != 0 {
-            return Err(PolicyError::Version(envelope.version));
-        }
-        let rule = envelope.rule.as_ref().ok_or(PolicyError::EmptyRule)?;
-        let rule = Rule::compile(rule, envelope.identities.len(), 0)?;
-        let principals: Vec<_> = envelope.identities.iter().map(|it| Principal::compile(it, msps)).collect();
-        let holders = principals.iter().zip(&envelope.identities).map(|(it, written)| it.holders_max(written, msps));
-        Ok(Self { rule, holders_max: holders.collect(), principals })
+        Self::read(&envelope.encode_to_vec(), msps)
     }
 
     /// How many identities the MSPs allow that satisfy the principal with this index, at the most.
@@ -216,23 +212,6 @@ impl Rule {
             Self::NOutOf { n, rules } => {
                 sum_of_smallest(usize::try_from(*n).unwrap_or(0), rules.iter().filter_map(Self::fewest_signers))
             }
-        }
-    }
-
-    fn compile(rule: &RuleMessage, principals: usize, depth: usize) -> Result<Self, PolicyError> {
-        if depth >= POLICY_DEPTH_MAX {
-            return Err(PolicyError::TooDeep);
-        }
-        match rule.r#type.as_ref().ok_or(PolicyError::EmptyRule)? {
-            RuleType::SignedBy(index) => usize::try_from(*index)
-                .ok()
-                .filter(|position| *position < principals)
-                .map(Self::SignedBy)
-                .ok_or(PolicyError::PrincipalIndex { index: *index, count: principals }),
-            RuleType::NOutOf(NOutOf { n, rules }) => Ok(Self::NOutOf {
-                n: *n,
-                rules: rules.iter().map(|rule| Self::compile(rule, principals, depth + 1)).collect::<Result<_, _>>()?,
-            }),
         }
     }
 }

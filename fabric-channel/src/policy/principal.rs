@@ -4,6 +4,7 @@
 //! A principal that can never be satisfied (malformed, unknown role, unknown at this MSP version) is not an error,
 //! because Fabric accepts such policies. See docs/fabric-contract.md#policies and docs/fabric-contract.md#principals.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -12,7 +13,9 @@ use fabric_proto::msp::msp_identity_anonymity::MspIdentityAnonymityType;
 use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{CombinedPrincipal, MspIdentityAnonymity, MspPrincipal, MspRole, OrganizationUnit};
+use prost::{Message, Name};
 
+use crate::config::config_tree::{contents, last_content, last_int32};
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::identity::{Identity, IdentityKey};
 use crate::msp::manager::Msps;
@@ -66,12 +69,15 @@ impl Principal {
     /// Compiles a principal message of a policy.
     #[must_use]
     pub fn compile(principal: &MspPrincipal, msps: &Msps) -> Self {
-        Self::compile_at(principal, msps, 0)
+        Self::of(Written { classification: principal.principal_classification, bytes: &principal.principal }, msps)
     }
 
-    fn compile_at(principal: &MspPrincipal, msps: &Msps, depth: usize) -> Self {
-        let bytes = &principal.principal;
-        let Ok(classification) = Classification::try_from(principal.principal_classification) else {
+    pub(super) fn of(written: Written<'_>, msps: &Msps) -> Self {
+        Self::compile_at(written, msps, 0)
+    }
+
+    fn compile_at(Written { classification, bytes }: Written<'_>, msps: &Msps, depth: usize) -> Self {
+        let Ok(classification) = Classification::try_from(classification) else {
             return Self::Never;
         };
         let compiled = match classification {
@@ -86,9 +92,9 @@ impl Principal {
 
     /// How many identities can satisfy this principal at the most, whatever the authorities issue. It was compiled from
     /// `written`.
-    pub(crate) fn holders_max(&self, written: &MspPrincipal, msps: &Msps) -> usize {
+    pub(super) fn holders_max(&self, written: Written<'_>, msps: &Msps) -> usize {
         match self {
-            Self::Identity(_) => msps.deserialise(&written.principal).is_ok_and(|named| named.roles().member).into(),
+            Self::Identity(_) => msps.deserialise(written.bytes).is_ok_and(|named| named.roles().member).into(),
             _ => self.holders_of_its_role(msps),
         }
     }
@@ -190,8 +196,8 @@ impl Role {
     }
 }
 
-fn compile_role(bytes: &Bytes) -> Option<Principal> {
-    let named = go::decode::<MspRole>(bytes.clone()).ok()?;
+fn compile_role(bytes: &[u8]) -> Option<Principal> {
+    let named = go::decode::<MspRole>(bytes).ok()?;
     let role = match MspRoleType::try_from(named.role).ok()? {
         MspRoleType::Member => Role::Member,
         MspRoleType::Admin => Role::Admin,
@@ -202,8 +208,8 @@ fn compile_role(bytes: &Bytes) -> Option<Principal> {
     Some(Principal::Role { msp_id: named.msp_identifier, role })
 }
 
-fn compile_unit(bytes: &Bytes) -> Option<Principal> {
-    let unit = go::decode::<OrganizationUnit>(bytes.clone()).ok()?;
+fn compile_unit(bytes: &[u8]) -> Option<Principal> {
+    let unit = go::decode::<OrganizationUnit>(bytes).ok()?;
     Some(Principal::OrganizationalUnit {
         msp_id: unit.msp_identifier,
         name: unit.organizational_unit_identifier,
@@ -211,30 +217,60 @@ fn compile_unit(bytes: &Bytes) -> Option<Principal> {
     })
 }
 
-fn compile_identity(bytes: &Bytes, msps: &Msps) -> Option<Principal> {
+fn compile_identity(bytes: &[u8], msps: &Msps) -> Option<Principal> {
     let identity = msps.deserialise(bytes).ok()?;
     Some(Principal::Identity(identity.key().clone()))
 }
 
-fn compile_anonymity(bytes: &Bytes, msps: &Msps) -> Option<Principal> {
+fn compile_anonymity(bytes: &[u8], msps: &Msps) -> Option<Principal> {
     if msps.version() < MspVersion::V1_3 {
         return None;
     }
-    let anonymity = go::decode::<MspIdentityAnonymity>(bytes.clone()).ok()?;
+    let anonymity = go::decode::<MspIdentityAnonymity>(bytes).ok()?;
     match MspIdentityAnonymityType::try_from(anonymity.anonymity_type).ok()? {
         MspIdentityAnonymityType::Nominal => Some(Principal::Nominal),
         MspIdentityAnonymityType::Anonymous => None,
     }
 }
 
-fn compile_combined(bytes: &Bytes, msps: &Msps, depth: usize) -> Option<Principal> {
+fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal> {
     if msps.version() < MspVersion::V1_3 || depth >= POLICY_DEPTH_MAX {
         return None;
     }
-    let combined = go::decode::<CombinedPrincipal>(bytes.clone()).ok()?;
-    if combined.principals.is_empty() {
-        return None;
+    go::decode::<CombinedForm>(bytes).ok()?;
+    // A part without content has two bytes, and asks the same each time.
+    let distinct = || {
+        let mut seen = BTreeSet::new();
+        let parts = contents(bytes, 1).map(Written::read);
+        parts.filter(move |it| !it.bytes.is_empty() || seen.insert(Classification::try_from(it.classification).ok()))
+    };
+    let mut parts = Vec::with_capacity(distinct().count());
+    parts.extend(distinct().map(|part| Principal::compile_at(part, msps, depth + 1)));
+    (!parts.is_empty()).then_some(Principal::All(parts))
+}
+
+/// An `MSPPrincipal` within the bytes of its policy.
+#[derive(Clone, Copy)]
+pub(super) struct Written<'a> {
+    classification: i32,
+    bytes: &'a [u8],
+}
+
+impl<'a> Written<'a> {
+    /// Of a message that parses.
+    pub(super) fn read(encoded: &'a [u8]) -> Self {
+        Self { classification: last_int32(encoded, 1).unwrap_or_default(), bytes: last_content(encoded, 2) }
     }
-    let parts = combined.principals.iter().map(|part| Principal::compile_at(part, msps, depth + 1)).collect();
-    Some(Principal::All(parts))
+}
+
+/// Parses exactly if a `CombinedPrincipal` does, and merges its list into one entry.
+#[derive(Clone, PartialEq, Message)]
+struct CombinedForm {
+    #[prost(message, optional, tag = "1")]
+    principal: Option<MspPrincipal>,
+}
+
+impl Name for CombinedForm {
+    const NAME: &str = CombinedPrincipal::NAME;
+    const PACKAGE: &str = CombinedPrincipal::PACKAGE;
 }

@@ -37,30 +37,59 @@ impl Policy {
     /// What these signers lack to satisfy the policy. Meant for signers that do not satisfy it.
     #[must_use]
     pub fn shortfall(&self, signers: &[Identity]) -> Shortfall {
-        match self {
-            Self::Signature(policy) => Shortfall::Rule(text_of(policy)),
-            Self::ImplicitMeta(policy) => shortfall_of_children(policy, signers),
-        }
+        Explainer { bytes_left: usize::MAX }.explain(self, signers)
     }
 }
 
-fn shortfall_of_children(policy: &ImplicitMetaPolicy, signers: &[Identity]) -> Shortfall {
-    let mut satisfied = Vec::new();
-    let mut missing = Vec::new();
-    for (group, child) in policy.children() {
-        match child {
-            Some(child) if child.is_satisfied_by(signers) => satisfied.push(group.clone()),
-            _ => {
-                let why = child.map(|child| child.shortfall(signers));
-                missing.push(SubShortfall { group: group.clone(), why });
+/// Explains policies within a bound for all of them together: each may list every organization of the channel.
+pub(crate) struct Explainer {
+    bytes_left: usize,
+}
+
+impl Explainer {
+    pub(crate) const fn for_an_error() -> Self {
+        Self { bytes_left: EXPLANATION_BYTES_MAX }
+    }
+
+    pub(crate) const fn has_room(&self) -> bool {
+        self.bytes_left > 0
+    }
+
+    /// As [`Policy::shortfall`]. Once there is no room, groups are still named and rules are not put in words.
+    pub(crate) fn explain(&mut self, policy: &Policy, signers: &[Identity]) -> Shortfall {
+        match policy {
+            Policy::Signature(policy) => {
+                let text = if self.has_room() { text_of(policy) } else { "…".to_owned() };
+                self.bytes_left = self.bytes_left.saturating_sub(text.len());
+                Shortfall::Rule(text)
             }
+            Policy::ImplicitMeta(policy) => self.explain_children(policy, signers),
         }
     }
-    Shortfall::SubPolicies {
-        sub_policy: policy.sub_policy().to_owned(),
-        needed: policy.threshold(),
-        satisfied,
-        missing,
+
+    fn explain_children(&mut self, policy: &ImplicitMetaPolicy, signers: &[Identity]) -> Shortfall {
+        let mut satisfied = Vec::new();
+        let mut missing = Vec::new();
+        for (group, child) in policy.children() {
+            self.bytes_left = self.bytes_left.saturating_sub(GROUP_BYTES + group.len());
+            match child {
+                Some(child) if child.is_satisfied_by(signers) => satisfied.push(group.clone()),
+                _ => {
+                    let why = child.map(|child| self.explain(child, signers));
+                    missing.push(SubShortfall { group: group.clone(), why });
+                }
+            }
+        }
+        let sub_policy = policy.short_sub_policy();
+        self.bytes_left = self.bytes_left.saturating_sub(sub_policy.len());
+        Shortfall::SubPolicies { sub_policy, needed: policy.threshold(), satisfied, missing }
+    }
+}
+
+impl ImplicitMetaPolicy {
+    /// The name of the sub-policy, cut off where it gets too long to read.
+    pub(crate) fn short_sub_policy(&self) -> String {
+        self.sub_policy().chars().take(POLICY_TEXT_BYTES_MAX).collect()
     }
 }
 
@@ -119,3 +148,6 @@ impl fmt::Display for SubShortfall {
 }
 
 const GROUPS_SHOWN_MAX: usize = 16;
+const EXPLANATION_BYTES_MAX: usize = 1 << 20;
+/// About the size of a [`SubShortfall`].
+const GROUP_BYTES: usize = 128;

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fabric_proto::common::{ConfigGroup, Policy as PolicyMessage};
+use fabric_proto::common::ConfigGroup;
 use thiserror::Error;
 
+use crate::config::config_tree::{Group, PolicyBody};
 use crate::limits::GROUP_DEPTH_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::evaluation::{Children, ImplicitMetaPolicy, Policy, PolicyError, SignaturePolicy};
@@ -18,9 +19,22 @@ use crate::policy::evaluation::{Children, ImplicitMetaPolicy, Policy, PolicyErro
 pub struct PolicyTree {
     /// Without a leading separator: `Channel`, `Channel/Orderer`.
     path: String,
-    /// Own policies by name, those of descendants by relative path.
-    policies: BTreeMap<String, Arc<Policy>>,
-    children: BTreeMap<String, PolicyTree>,
+    policies: ByName<Arc<Policy>>,
+    children: ByName<PolicyTree>,
+}
+
+/// Sorted by name. A map of one entry would have room for eleven.
+#[derive(Debug, Clone)]
+struct ByName<T>(Vec<(String, T)>);
+
+impl<T> ByName<T> {
+    fn get(&self, name: &str) -> Option<&T> {
+        self.0.binary_search_by(|(it, _)| it.as_str().cmp(name)).ok().map(|at| &self.0[at].1)
+    }
+
+    fn values(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|(_, value)| value)
+    }
 }
 
 /// Why the policies of a configuration are refused.
@@ -50,31 +64,30 @@ impl PolicyTree {
     /// # Errors
     /// [`PolicyTreeError`] names the first policy that does not compile.
     pub fn compile(root: &ConfigGroup, msps: &Msps) -> Result<Self, PolicyTreeError> {
+        Self::of_root(&Group::from(root), msps)
+    }
+
+    pub(crate) fn of_root(root: &Group, msps: &Msps) -> Result<Self, PolicyTreeError> {
         Self::compile_group(ROOT.to_owned(), root, msps, 0)
     }
 
-    fn compile_group(path: String, group: &ConfigGroup, msps: &Msps, depth: usize) -> Result<Self, PolicyTreeError> {
+    fn compile_group(path: String, group: &Group, msps: &Msps, depth: usize) -> Result<Self, PolicyTreeError> {
         if depth > GROUP_DEPTH_MAX {
             return Err(PolicyTreeError::TooDeep { path });
         }
-        let mut children = BTreeMap::new();
+        let mut children = ByName(Vec::with_capacity(group.groups.len()));
         for (name, child) in &group.groups {
             let child_path = format!("{path}{SEPARATOR}{name}");
             let child = Self::compile_group(child_path, child, msps, depth + 1)?;
-            children.insert(name.clone(), child);
+            children.0.push((name.clone(), child));
         }
         let mut resolver =
-            Resolver { names: children.keys().cloned().collect(), groups: &children, known: BTreeMap::new() };
-        let mut policies = BTreeMap::new();
+            Resolver { names: group.groups.keys().cloned().collect(), groups: &children, known: BTreeMap::new() };
+        let mut policies = ByName(Vec::with_capacity(group.policies.len()));
         for (name, entry) in &group.policies {
             let policy = compile_policy(entry.policy.as_ref(), &mut resolver, msps)
                 .map_err(|why| PolicyTreeError::Policy { path: path.clone(), name: name.clone(), why })?;
-            policies.insert(name.clone(), Arc::new(policy));
-        }
-        for (name, child) in &children {
-            for (relative, policy) in &child.policies {
-                policies.insert(format!("{name}{SEPARATOR}{relative}"), Arc::clone(policy));
-            }
+            policies.0.push((name.clone(), Arc::new(policy)));
         }
         Ok(Self { path, policies, children })
     }
@@ -89,7 +102,15 @@ impl PolicyTree {
             None => id,
             Some(absolute) => absolute.strip_prefix(self.path.as_str())?.get(1..)?,
         };
-        self.policies.get(relative)
+        self.descend(relative)
+    }
+
+    /// The names of a valid configuration have no separator, so only one split can lead to a child.
+    fn descend(&self, relative: &str) -> Option<&Arc<Policy>> {
+        // No name is that long, and each child would search a long path again.
+        let separators = relative.bytes().enumerate().take(CHILD_NAME_BYTES_MAX).filter(|(_, byte)| *byte == b'/');
+        let mut splits = separators.rev().map(|(at, _)| (&relative[..at], &relative[at + 1..]));
+        splits.find_map(|(child, rest)| self.child(child)?.descend(rest)).or_else(|| self.policies.get(relative))
     }
 
     /// True if `id` is the absolute path of this group itself.
@@ -117,7 +138,7 @@ impl PolicyTree {
 
 /// Finds sub-policies among the children of one group, once for each name.
 struct Resolver<'a> {
-    groups: &'a BTreeMap<String, PolicyTree>,
+    groups: &'a ByName<PolicyTree>,
     names: Arc<[String]>,
     known: BTreeMap<String, Children>,
 }
@@ -139,12 +160,12 @@ impl Resolver<'_> {
 }
 
 fn compile_policy(
-    message: Option<&PolicyMessage>,
+    message: Option<&PolicyBody>,
     resolver: &mut Resolver<'_>,
     msps: &Msps,
 ) -> Result<Policy, PolicyError> {
     let message = message.ok_or(PolicyError::Missing)?;
-    match message.r#type {
+    match message.kind {
         TYPE_SIGNATURE => SignaturePolicy::from_bytes(&message.value, msps).map(Policy::Signature),
         TYPE_IMPLICIT_META => {
             ImplicitMetaPolicy::compile(&message.value, |name| resolver.resolve(name)).map(Policy::ImplicitMeta)
@@ -153,6 +174,7 @@ fn compile_policy(
     }
 }
 
+const CHILD_NAME_BYTES_MAX: usize = 1024;
 const ROOT: &str = "Channel";
 const SEPARATOR: char = '/';
 const TYPE_SIGNATURE: i32 = fabric_proto::common::policy::PolicyType::Signature as i32;

@@ -1,39 +1,46 @@
 //! The update algorithm: read set, delta, versions, overlay.
+//!
+//! Until an update is authorised, nothing here takes memory for the present configuration, which may be far larger.
 
 use std::collections::BTreeMap;
 
 use super::authorisation;
-use super::element::{Element, ElementKey, ElementKind, Elements, IllegalName, flatten};
+use super::element::{Element, ElementKey, ElementKind, Elements, IllegalName, Place, flatten};
 use super::error::{UpdateError, UpdateSet};
 use super::reading::Update;
 use crate::config::bundle::Bundle;
 use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::illegal_part;
 
-/// The root group of the next configuration, and the elements that the update changes.
-pub(super) fn apply(current: &Bundle, update: &Update) -> Result<(Group, Vec<ElementKey>), UpdateError> {
+/// Present elements with the changed ones of an authorised update on top.
+pub(super) struct Overlay<'a> {
+    present: Option<&'a Group>,
+    delta: Elements<'a>,
+    /// Channels of Fabric 1.0 have elements without mod_policy, which could never be changed. As soon as the orderer
+    /// group has capabilities, each update gives these elements one.
+    default_mod_policy: &'static str,
+}
+
+/// Checks an update: its versions, and its signatures under the policies of what it changes.
+pub(super) fn authorise<'a>(current: &'a Bundle, update: &'a Update) -> Result<Overlay<'a>, UpdateError> {
     let channel = current.channel_id().as_str();
     if update.channel_id != channel {
         return Err(UpdateError::WrongChannel { named: update.channel_id.clone(), channel: channel.to_owned() });
     }
-    let present = present_elements(current);
+    let present = current.tree().root.as_ref();
     let read_set = elements_of(UpdateSet::Read, update.read_set.as_ref())?;
-    check_read_set(&read_set, &present)?;
-    let write_set = elements_of(UpdateSet::Write, update.write_set.as_ref())?;
-    let delta = delta(&read_set, write_set);
+    check_read_set(&read_set, present)?;
+    let delta = delta(update.read_set.as_ref(), elements_of(UpdateSet::Write, update.write_set.as_ref())?);
     let signatures = update.signatures()?;
-    check_delta(&delta, &present)?;
-    authorisation::check(current, &delta, &present, &signatures)?;
-
-    let changed = delta.keys().cloned().collect();
-    let mut overlay = present;
-    overlay.extend(delta);
-    Ok((Overlay::new(overlay).rebuild(), changed))
+    check_delta(&delta, present)?;
+    authorisation::check(current, &delta, &signatures)?;
+    Ok(Overlay::new(present, delta))
 }
 
-/// The elements of the present configuration, whose names the bundle has checked.
-fn present_elements(current: &Bundle) -> Elements<'_> {
-    flatten(current.tree().root.as_ref()).unwrap_or_default()
+/// The elements that an authorised update changes, by path.
+pub(super) fn changed(update: &Update) -> impl Iterator<Item = ElementKey> {
+    let written = flatten(update.write_set.as_ref()).unwrap_or_default();
+    delta(update.read_set.as_ref(), written).into_keys().map(|place| place.key())
 }
 
 fn elements_of(set: UpdateSet, root: Option<&Group>) -> Result<Elements<'_>, UpdateError> {
@@ -42,107 +49,113 @@ fn elements_of(set: UpdateSet, root: Option<&Group>) -> Result<Elements<'_>, Upd
 }
 
 /// Every element of the read set must exist at the version that it names.
-fn check_read_set(read_set: &Elements<'_>, present: &Elements<'_>) -> Result<(), UpdateError> {
-    for (key, read) in read_set {
-        let Some(existing) = present.get(key) else {
-            return Err(UpdateError::ReadUnknown { element: key.clone() });
+fn check_read_set(read_set: &Elements<'_>, present: Option<&Group>) -> Result<(), UpdateError> {
+    for (place, read) in read_set {
+        let Some(existing) = place.find(present) else {
+            return Err(UpdateError::ReadUnknown { element: place.key() });
         };
         if existing.version() != read.version() {
             let (version, current) = (read.version(), existing.version());
-            return Err(UpdateError::ReadVersion { element: key.clone(), version, current });
+            return Err(UpdateError::ReadVersion { element: place.key(), version, current });
         }
     }
     Ok(())
 }
 
 /// The elements of the write set that the read set lacks or has in another version.
-fn delta<'a>(read_set: &Elements<'_>, mut write_set: Elements<'a>) -> Elements<'a> {
-    write_set.retain(|key, written| read_set.get(key).is_none_or(|read| read.version() != written.version()));
+fn delta<'a>(read_set: Option<&Group>, mut write_set: Elements<'a>) -> Elements<'a> {
+    write_set.retain(|place, written| place.find(read_set).is_none_or(|read| read.version() != written.version()));
     write_set
 }
 
-fn check_delta(delta: &Elements<'_>, present: &Elements<'_>) -> Result<(), UpdateError> {
+fn check_delta(delta: &Elements<'_>, present: Option<&Group>) -> Result<(), UpdateError> {
     if delta.is_empty() {
         return Err(UpdateError::EmptyDelta);
     }
-    for (key, changed) in delta {
-        check_mod_policy(key, changed.mod_policy())?;
-        check_version(key, changed.version(), present.get(key).map(Element::version))?;
+    for (place, changed) in delta {
+        check_mod_policy(place, changed.mod_policy())?;
+        check_version(place, changed.version(), place.find(present).as_ref().map(Element::version))?;
     }
     Ok(())
 }
 
-fn check_mod_policy(key: &ElementKey, mod_policy: &str) -> Result<(), UpdateError> {
+fn check_mod_policy(place: &Place<'_>, mod_policy: &str) -> Result<(), UpdateError> {
     if mod_policy.is_empty() {
-        return Err(UpdateError::ModPolicyEmpty { element: key.clone() });
+        return Err(UpdateError::ModPolicyEmpty { element: place.key() });
     }
     if let Some(part) = illegal_part(mod_policy) {
         let (mod_policy, part) = (mod_policy.to_owned(), part.to_owned());
-        return Err(UpdateError::ModPolicyIllegal { element: key.clone(), mod_policy, part });
+        return Err(UpdateError::ModPolicyIllegal { element: place.key(), mod_policy, part });
     }
     Ok(())
 }
 
 /// Versions count up from zero and wrap around, as in Go.
-fn check_version(key: &ElementKey, version: u64, current: Option<u64>) -> Result<(), UpdateError> {
+fn check_version(place: &Place<'_>, version: u64, current: Option<u64>) -> Result<(), UpdateError> {
     match current {
-        None if version != 0 => Err(UpdateError::NewElementVersion { element: key.clone(), version }),
+        None if version != 0 => Err(UpdateError::NewElementVersion { element: place.key(), version }),
         Some(current) if version != current.wrapping_add(1) => {
-            Err(UpdateError::WrongVersion { element: key.clone(), version, current })
+            Err(UpdateError::WrongVersion { element: place.key(), version, current })
         }
         _ => Ok(()),
     }
 }
 
-/// Present elements with the changed ones on top.
-struct Overlay<'a> {
-    elements: Elements<'a>,
-    /// Channels of Fabric 1.0 have elements without mod_policy, which could never be changed. As soon as the orderer
-    /// group has capabilities, each update gives these elements one.
-    default_mod_policy: &'static str,
-}
-
 impl<'a> Overlay<'a> {
-    fn new(elements: Elements<'a>) -> Self {
+    fn new(present: Option<&'a Group>, delta: Elements<'a>) -> Self {
+        let mut overlay = Self { present, delta, default_mod_policy: "" };
         // Like peers, this searches all elements, including one that the update removes from its group.
-        let capabilities = ElementKey::member(ORDERER, ElementKind::Value, "Capabilities");
-        let default_mod_policy = if elements.contains_key(&capabilities) { "Admins" } else { "" };
-        Self { elements, default_mod_policy }
+        let capabilities = Place::ROOT.member(ElementKind::Group, "Orderer").member(ElementKind::Value, "Capabilities");
+        if overlay.get(&capabilities).is_some() {
+            overlay.default_mod_policy = "Admins";
+        }
+        overlay
     }
 
-    fn rebuild(&self) -> Group {
-        let key = ElementKey::root();
-        match self.elements.get(&key) {
-            Some(Element::Group(root)) => self.rebuild_group(key.path(), root),
+    fn get(&self, place: &Place<'a>) -> Option<Element<'a>> {
+        self.delta.get(place).copied().or_else(|| place.find(self.present))
+    }
+
+    /// The first changed element, if the result is the present tree. An element that exists gets another version, and a
+    /// new one needs a group that exists to list it.
+    pub(super) fn futile_change(&self) -> Option<ElementKey> {
+        let has_effect = self.delta.keys().any(|place| place.find(self.present).is_some())
+            || !self.default_mod_policy.is_empty() && self.present.is_some_and(lacks_a_mod_policy);
+        self.delta.keys().next().filter(|_| !has_effect).map(Place::key)
+    }
+
+    /// The root group of the next configuration.
+    pub(super) fn rebuild(&self) -> Group {
+        match self.get(&Place::ROOT) {
+            Some(Element::Group(root)) => self.rebuild_group(&Place::ROOT, root),
             _ => Group::default(),
         }
     }
 
     /// The group with the members it lists, each as the overlay has it. A listed member is always there: it is part
     /// of the present configuration, or new and therefore in the delta.
-    fn rebuild_group(&self, path: &str, listed: &Group) -> Group {
+    fn rebuild_group(&self, at: &Place<'a>, listed: &'a Group) -> Group {
         Group {
             version: listed.version,
             groups: rebuild_members(&listed.groups, |name, child| {
-                let key = ElementKey::member(path, ElementKind::Group, name);
-                let child = match self.elements.get(&key) {
+                let place = at.member(ElementKind::Group, name);
+                let child = match self.get(&place) {
                     Some(Element::Group(group)) => group,
                     _ => child,
                 };
-                self.rebuild_group(key.path(), child)
+                self.rebuild_group(&place, child)
             }),
             values: rebuild_members(&listed.values, |name, value| {
-                let mut value: Value = match self.elements.get(&ElementKey::member(path, ElementKind::Value, name)) {
-                    Some(Element::Value(value)) => (*value).clone(),
+                let mut value: Value = match self.get(&at.member(ElementKind::Value, name)) {
+                    Some(Element::Value(value)) => value.clone(),
                     _ => value.clone(),
                 };
                 self.set_mod_policy(&mut value.mod_policy);
                 value
             }),
             policies: rebuild_members(&listed.policies, |name, policy| {
-                let key = ElementKey::member(path, ElementKind::Policy, name);
-                let mut policy: PolicyEntry = match self.elements.get(&key) {
-                    Some(Element::Policy(policy)) => (*policy).clone(),
+                let mut policy: PolicyEntry = match self.get(&at.member(ElementKind::Policy, name)) {
+                    Some(Element::Policy(policy)) => policy.clone(),
                     _ => policy.clone(),
                 };
                 self.set_mod_policy(&mut policy.mod_policy);
@@ -163,8 +176,16 @@ impl<'a> Overlay<'a> {
     }
 }
 
-fn rebuild_members<M>(listed: &BTreeMap<String, M>, member: impl Fn(&str, &M) -> M) -> BTreeMap<String, M> {
-    listed.iter().map(|(name, element)| (name.clone(), member(name, element))).collect()
+fn lacks_a_mod_policy(group: &Group) -> bool {
+    group.mod_policy.is_empty()
+        || group.values.values().any(|value| value.mod_policy.is_empty())
+        || group.policies.values().any(|policy| policy.mod_policy.is_empty())
+        || group.groups.values().any(lacks_a_mod_policy)
 }
 
-const ORDERER: &str = "/Channel/Orderer";
+fn rebuild_members<'a, M>(
+    listed: &'a BTreeMap<String, M>,
+    member: impl Fn(&'a str, &'a M) -> M,
+) -> BTreeMap<String, M> {
+    listed.iter().map(|(name, element)| (name.clone(), member(name, element))).collect()
+}

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::element::{Element, ElementKey, Elements};
+use super::element::{ElementKey, Elements, Place};
 use super::error::UpdateError;
 use super::reading::Signatures;
 use crate::config::bundle::Bundle;
@@ -13,31 +13,32 @@ use crate::limits::UNAUTHORISED_SHOWN_MAX;
 use crate::msp::identity::Identity;
 use crate::msp::verdict::SignatureVerdict;
 use crate::policy::evaluation::Policy;
+use crate::policy::shortfall::Explainer;
 use crate::update::unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 
 /// Checks every changed element against its present policy.
-pub(super) fn check(
-    current: &Bundle,
-    delta: &Elements<'_>,
-    present: &Elements<'_>,
-    signatures: &Signatures<'_>,
-) -> Result<(), UpdateError> {
-    let policies = find_policies(current, delta, present)?;
+pub(super) fn check(current: &Bundle, delta: &Elements<'_>, signatures: &Signatures<'_>) -> Result<(), UpdateError> {
+    let policies = find_policies(current, delta)?;
+    // Each signature costs a hash of the whole update.
+    if policies.is_empty() {
+        return Ok(());
+    }
     let signers = signatures.distinct_signers(current.msps());
     let mut verdicts = Verdicts { signers: &signers, by_policy: BTreeMap::new() };
-    let mut elements = Vec::new();
+    let (mut elements, mut explainer) = (Vec::new(), Explainer::for_an_error());
     let mut count = 0;
-    for (key, mod_policy, policy) in policies {
+    for (place, mod_policy, policy) in policies {
         if verdicts.is_satisfied(policy) {
             continue;
         }
         count += 1;
-        if elements.len() < UNAUTHORISED_SHOWN_MAX {
+        if elements.len() < UNAUTHORISED_SHOWN_MAX && explainer.has_room() {
+            let element = place.key();
             elements.push(UnauthorisedElement {
-                element: key.clone(),
+                policy_path: absolute_path(&element, mod_policy),
+                element,
                 mod_policy: mod_policy.to_owned(),
-                policy_path: absolute_path(key, mod_policy),
-                shortfall: policy.shortfall(&signers),
+                shortfall: explainer.explain(policy, &signers),
             });
         }
     }
@@ -51,24 +52,20 @@ pub(super) fn check(
 }
 
 /// A changed element with its present `mod_policy`, as written and as found.
-type Governed<'a> = (&'a ElementKey, &'a str, &'a Arc<Policy>);
+type Governed<'a> = (&'a Place<'a>, &'a str, &'a Arc<Policy>);
 
-fn find_policies<'a>(
-    current: &'a Bundle,
-    delta: &'a Elements<'_>,
-    present: &'a Elements<'_>,
-) -> Result<Vec<Governed<'a>>, UpdateError> {
-    let existing = delta.keys().filter_map(|key| present.get(key).map(|element| (key, element)));
-    existing.map(|(key, element)| find_policy(current, key, element)).collect()
+fn find_policies<'a>(current: &'a Bundle, delta: &'a Elements<'a>) -> Result<Vec<Governed<'a>>, UpdateError> {
+    let existing = delta.keys().filter_map(|place| Some((place, place.find(current.tree().root.as_ref())?)));
+    existing.map(|(place, element)| find_policy(current, place, element.mod_policy())).collect()
 }
 
 /// An absolute path is looked up from the root, a relative one from the element's group.
 fn find_policy<'a>(
     current: &'a Bundle,
-    key: &'a ElementKey,
-    element: &'a Element<'_>,
+    place: &'a Place<'a>,
+    mod_policy: &'a str,
 ) -> Result<Governed<'a>, UpdateError> {
-    let mod_policy = element.mod_policy();
+    let key = place.key();
     let tree = current.policies();
     let found = if mod_policy.starts_with('/') {
         tree.policy(mod_policy)
@@ -76,7 +73,7 @@ fn find_policy<'a>(
         tree.group(key.policy_group()).and_then(|group| group.policy(mod_policy))
     };
     let missing = || UpdateError::ModPolicyMissing { element: key.clone(), mod_policy: mod_policy.to_owned() };
-    found.map(|policy| (key, mod_policy, policy)).ok_or_else(missing)
+    found.map(|policy| (place, mod_policy, policy)).ok_or_else(missing)
 }
 
 fn absolute_path(key: &ElementKey, mod_policy: &str) -> String {

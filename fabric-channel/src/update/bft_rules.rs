@@ -12,6 +12,7 @@ use fabric_proto::smartbft::options::Rotation;
 use thiserror::Error;
 
 use crate::config::config_tree::{ConfigTree, Group};
+use crate::config::consenter::is_stuffed;
 use crate::policy::block_validation::policy_of_mapping;
 
 /// Why a configuration is refused for a BFT channel.
@@ -59,6 +60,9 @@ pub(crate) fn check(next: &ConfigTree) -> Result<(), BftUpdateError> {
 /// The policy has to be equal byte for byte, not only in meaning.
 fn check_block_validation(orderer: &Group) -> Result<(), BftUpdateError> {
     let mapping = orderer.values.get("Orderers").ok_or(BftUpdateError::NoMapping)?;
+    if is_stuffed(&mapping.value) {
+        return Err(BftUpdateError::MalformedMapping);
+    }
     let mapping = go::decode::<Orderers>(mapping.value.clone()).map_err(|_| BftUpdateError::MalformedMapping)?;
     let derived = policy_of_mapping(&mapping);
     let entry = orderer.policies.get("BlockValidation").ok_or(BftUpdateError::NoBlockValidation)?;

@@ -143,8 +143,28 @@ impl ConfigChange {
     /// # Errors
     /// [`ChangeError`].
     pub fn evaluate(current: &Bundle, envelope: &Envelope, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
-        let proposed = update::propose(current, envelope)?;
-        let next = Bundle::from_tree(current.channel_id().as_str(), proposed.config().clone())?;
+        Self::check(current, update::propose(current, envelope)?, expiry)
+    }
+
+    /// As [`Self::evaluate`], for an orderer. An update without effect gives the verdict of [`Self::check_orderable`] at
+    /// once, before anything is built.
+    ///
+    /// # Errors
+    /// [`ChangeError`].
+    #[doc(hidden)]
+    pub fn evaluate_effective(
+        current: &Bundle,
+        envelope: &Envelope,
+        expiry: ExpiryCheck,
+    ) -> Result<Result<Self, OrderableError>, ChangeError> {
+        match update::propose_effective(current, envelope)? {
+            Ok(proposed) => Self::check(current, proposed, expiry).map(Ok),
+            Err(added) => Ok(Err(OrderableError::NoEffect(added))),
+        }
+    }
+
+    fn check(current: &Bundle, proposed: ProposedConfig, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
+        let next = current.followed_by(proposed.shared_config())?;
         let next_orderer = check_resources(&next)?;
         transition::check(current, &next)?;
         let orderer = current.orderer().ok_or(ResourcesError::NoOrdererGroup)?;
@@ -166,13 +186,22 @@ impl ConfigChange {
     /// # Errors
     /// [`RecomputeError`].
     pub fn recompute(current: &Bundle, content: &Bytes) -> Result<Self, RecomputeError> {
-        let update = ConfigContent::decode(content)?.last_update.ok_or(RecomputeError::NoLastUpdate)?;
-        let envelope = Envelope::decode(canonical::encode(&update.payload, &update.signature))?;
-        let change = Self::evaluate(current, &envelope, ExpiryCheck::Skip)?;
-        if change.proposed.to_content().encode() != content[..] {
-            return Err(RecomputeError::Mismatch);
+        Self::evaluate(current, &update_in(content)?, ExpiryCheck::Skip)?.matching(content)
+    }
+
+    /// The same by [`Self::evaluate_effective`].
+    pub(crate) fn recompute_effective(
+        current: &Bundle,
+        content: &Bytes,
+    ) -> Result<Result<Self, OrderableError>, RecomputeError> {
+        match Self::evaluate_effective(current, &update_in(content)?, ExpiryCheck::Skip)? {
+            Ok(change) => change.matching(content).map(Ok),
+            futile => Ok(futile),
         }
-        Ok(change)
+    }
+
+    fn matching(self, content: &Bytes) -> Result<Self, RecomputeError> {
+        if self.proposed.encode() == content[..] { Ok(self) } else { Err(RecomputeError::Mismatch) }
     }
 
     /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, that no
@@ -196,7 +225,9 @@ impl ConfigChange {
 
     /// The checks that also apply after ordering.
     pub(crate) fn check_result(&self) -> Result<ChannelConfig, OrderableError> {
-        if let (false, Some(element)) = (self.proposed.has_effect(), self.proposed.changed().first()) {
+        if !self.proposed.has_effect()
+            && let Some(element) = self.proposed.changed().first()
+        {
             return Err(OrderableError::NoEffect(element.clone()));
         }
         let config = ChannelConfig::from_shared(Arc::clone(&self.next))?;
@@ -218,6 +249,12 @@ impl ConfigChange {
     pub fn next(&self) -> &Arc<Bundle> {
         &self.next
     }
+}
+
+/// The update in the content of a CONFIG transaction.
+pub(crate) fn update_in(content: &Bytes) -> Result<Envelope, RecomputeError> {
+    let update = ConfigContent::outline(content)?.last_update.ok_or(RecomputeError::NoLastUpdate)?;
+    Ok(Envelope::decode(canonical::encode(&update.payload, &update.signature))?)
 }
 
 fn check_resources(next: &Bundle) -> Result<&OrdererGroup, ResourcesError> {

@@ -102,7 +102,7 @@ pub fn wrap(
     seconds: i64,
 ) -> Result<Bytes, SignError> {
     let signature_header = SignatureHeader { creator: signer.creator(), nonce: Bytes::copy_from_slice(&nonce) };
-    let data = change.proposed().to_content().encode().into();
+    let data = change.proposed().encode().into();
     let payload = payload(change.next().channel_id().as_str(), seconds, &signature_header, data);
     let signature = signer.sign(&payload)?;
     Ok(canonical::encode(&payload, &signature))
@@ -155,7 +155,7 @@ fn recompute(
     check_form(current, envelope)?;
     filters::check(current, envelope, None)?;
     check_sequence(current, envelope)?;
-    let change = ConfigChange::recompute(current.bundle(), envelope.data())?;
+    let change = ConfigChange::recompute_effective(current.bundle(), envelope.data())??;
     let next = change.check_result()?;
     consenter_set::check(current, &next)?;
     Ok((change, Arc::new(next)))
@@ -190,7 +190,7 @@ fn check_form(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Config
 
 /// A separate check with its own error, because correct frontends fail it when two updates race.
 fn check_sequence(current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigTransactionReject> {
-    let content = ConfigContent::decode(envelope.data())?;
+    let content = ConfigContent::outline(envelope.data())?;
     let found = content.config.map_or(0, |config| config.sequence);
     let current = current.sequence();
     if found != current.wrapping_add(1) {

@@ -2,6 +2,7 @@
 //!
 //! Groups, values and policies each have their own name space, so an element is known by its kind and its path.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -34,8 +35,16 @@ pub(crate) enum Element<'a> {
     Policy(&'a PolicyEntry),
 }
 
-/// Elements by key. A group comes before its members.
-pub(crate) type Elements<'a> = BTreeMap<ElementKey, Element<'a>>;
+/// Where an element stands, in the names of its tree. It sorts as its [`ElementKey`] does, whose path may have 4 KiB.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Place<'a> {
+    /// Below the root.
+    names: Vec<&'a str>,
+    kind: ElementKind,
+}
+
+/// Elements by place. A group comes before its members.
+pub(crate) type Elements<'a> = BTreeMap<Place<'a>, Element<'a>>;
 
 /// An illegal element name, with its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,15 +55,6 @@ pub(crate) struct IllegalName {
 }
 
 impl ElementKey {
-    pub(crate) fn root() -> Self {
-        Self { path: ROOT_PATH.to_owned(), kind: ElementKind::Group }
-    }
-
-    /// The member of the group at `group` with this name.
-    pub(crate) fn member(group: &str, kind: ElementKind, name: &str) -> Self {
-        Self { path: format!("{group}/{name}"), kind }
-    }
-
     /// The absolute path, beginning with `/Channel`.
     #[must_use]
     pub fn path(&self) -> &str {
@@ -93,7 +93,7 @@ impl fmt::Display for ElementKind {
     }
 }
 
-impl Element<'_> {
+impl<'a> Element<'a> {
     pub(crate) fn version(&self) -> u64 {
         match self {
             Self::Group(group) => group.version,
@@ -102,8 +102,8 @@ impl Element<'_> {
         }
     }
 
-    pub(crate) fn mod_policy(&self) -> &str {
-        match self {
+    pub(crate) fn mod_policy(&self) -> &'a str {
+        match *self {
             Self::Group(group) => &group.mod_policy,
             Self::Value(value) => &value.mod_policy,
             Self::Policy(policy) => &policy.mod_policy,
@@ -111,35 +111,97 @@ impl Element<'_> {
     }
 }
 
+impl<'a> Place<'a> {
+    pub(crate) const ROOT: Self = Self { names: Vec::new(), kind: ElementKind::Group };
+
+    /// The member of this group with this name.
+    pub(crate) fn member(&self, kind: ElementKind, name: &'a str) -> Self {
+        Self { names: [&self.names[..], &[name]].concat(), kind }
+    }
+
+    pub(crate) fn key(&self) -> ElementKey {
+        ElementKey { path: [&[ROOT_PATH], &self.names[..]].concat().join("/"), kind: self.kind }
+    }
+
+    /// The element at this place of a tree.
+    pub(crate) fn find<'t>(&self, root: Option<&'t Group>) -> Option<Element<'t>> {
+        let Some((name, groups)) = self.names.split_last() else { return root.map(Element::Group) };
+        let group = groups.iter().try_fold(root?, |group, name| group.groups.get(*name))?;
+        match self.kind {
+            ElementKind::Group => group.groups.get(*name).map(Element::Group),
+            ElementKind::Value => group.values.get(*name).map(Element::Value),
+            ElementKind::Policy => group.policies.get(*name).map(Element::Policy),
+        }
+    }
+
+    /// The path from this name on, as far as it can decide a comparison with another name.
+    fn path_at(&self, at: usize) -> impl Iterator<Item = u8> {
+        self.names[at].bytes().chain((at + 1 < self.names.len()).then_some(b'/'))
+    }
+}
+
+impl Ord for Place<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        match self.names.iter().zip(&other.names).position(|(ours, theirs)| ours != theirs) {
+            Some(at) => self.path_at(at).cmp(other.path_at(at)),
+            None => (self.names.len(), self.kind).cmp(&(other.names.len(), other.kind)),
+        }
+    }
+}
+
+impl PartialOrd for Place<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 /// All elements of a tree; none of an absent one.
 pub(crate) fn flatten(root: Option<&Group>) -> Result<Elements<'_>, IllegalName> {
     let mut elements = Elements::new();
     if let Some(root) = root {
-        elements.insert(ElementKey::root(), Element::Group(root));
-        flatten_members(ROOT_PATH, root, &mut elements)?;
+        elements.insert(Place::ROOT, Element::Group(root));
+        flatten_members(&Place::ROOT, root, &mut elements)?;
     }
     Ok(elements)
 }
 
-fn flatten_members<'a>(path: &str, group: &'a Group, elements: &mut Elements<'a>) -> Result<(), IllegalName> {
-    let key = |kind: ElementKind, name: &str| {
+fn flatten_members<'a>(at: &Place<'a>, group: &'a Group, elements: &mut Elements<'a>) -> Result<(), IllegalName> {
+    let place = |kind: ElementKind, name: &'a str| {
         if is_legal_name(name) {
-            return Ok(ElementKey::member(path, kind, name));
+            return Ok(at.member(kind, name));
         }
-        Err(IllegalName { group: path.to_owned(), kind, name: name.to_owned() })
+        Err(IllegalName { group: at.key().path, kind, name: name.to_owned() })
     };
     for (name, value) in &group.values {
-        elements.insert(key(ElementKind::Value, name)?, Element::Value(value));
+        elements.insert(place(ElementKind::Value, name)?, Element::Value(value));
     }
     for (name, policy) in &group.policies {
-        elements.insert(key(ElementKind::Policy, name)?, Element::Policy(policy));
+        elements.insert(place(ElementKind::Policy, name)?, Element::Policy(policy));
     }
     for (name, child) in &group.groups {
-        let key = key(ElementKind::Group, name)?;
-        flatten_members(key.path(), child, elements)?;
-        elements.insert(key, Element::Group(child));
+        let place = place(ElementKind::Group, name)?;
+        flatten_members(&place, child, elements)?;
+        elements.insert(place, Element::Group(child));
     }
     Ok(())
 }
 
 const ROOT_PATH: &str = "/Channel";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_sort_as_their_keys() {
+        let kinds = [ElementKind::Group, ElementKind::Value, ElementKind::Policy];
+        let members = |group: &Place<'static>| {
+            ["a", "a-", "a.b", "a0", "b"].into_iter().flat_map(|name| kinds.map(|it| group.member(it, name))).collect()
+        };
+        let mut places: Vec<_> = members(&Place::ROOT);
+        places.extend(places.clone().iter().flat_map(members).chain([Place::ROOT]));
+        for (one, other) in places.iter().flat_map(|one| places.iter().map(move |other| (one, other))) {
+            assert_eq!(one.cmp(other), one.key().cmp(&other.key()), "{} and {}", one.key(), other.key());
+        }
+    }
+}

@@ -9,7 +9,7 @@ use mod_smart::settings::Misfit;
 use mod_smart::{GroupId, Voters};
 use thiserror::Error;
 
-use crate::block::policy_fit::{PolicyFitError, name_consenters, policy_fit};
+use crate::block::policy_fit::{PolicyFitError, name_consenters, ordered_fit};
 use crate::config::channel_config::ChannelConfig;
 use crate::config::named_settings::NamedSettings;
 
@@ -80,7 +80,7 @@ fn check_fit(named: &NamedSettings, config: &ChannelConfig) -> Result<(), MarkEr
     if !settings.is_tentative() {
         return Ok(());
     }
-    let fit = policy_fit(config, |set| view.is_quorum(Voters::from_bits(u128::from(set))))?;
+    let fit = ordered_fit(config, |set| view.is_quorum(Voters::from_bits(u128::from(set))))?;
     fit.lighter.map_or(Ok(()), |lighter| Err(MarkError::Tentative(lighter)))
 }
 

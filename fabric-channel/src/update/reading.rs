@@ -14,6 +14,7 @@ use crate::msp::manager::{Msps, SignedData};
 use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
 
 /// A parsed update with its signatures, not yet validated.
+#[derive(Debug)]
 pub(super) struct Update {
     pub(super) channel_id: String,
     pub(super) read_set: Option<Group>,

@@ -1,42 +1,40 @@
 //! The result of an authorised update.
 
+use std::sync::{Arc, OnceLock};
+
 use bytes::Bytes;
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, common, go};
 
+use super::algorithm;
 use super::element::ElementKey;
 use super::reading::Update;
 use crate::config::bundle::Bundle;
 use crate::config::config_tree::{ConfigTree, Group};
-use crate::config::content::ConfigContent;
+use crate::config::content::{self, ConfigContent};
 use crate::x509::certificate::Certificate;
 
 /// The configuration that an authorised update leads to. Not yet known to be a valid channel.
 #[derive(Debug, Clone)]
 pub struct ProposedConfig {
-    config: ConfigTree,
+    config: Arc<ConfigTree>,
     last_update: common::Envelope,
-    changed: Vec<ElementKey>,
-    write_set: Option<Group>,
+    update: Arc<Update>,
+    /// Made when it is asked for: the paths may be far longer than the update, and replicas need none.
+    changed: OnceLock<Vec<ElementKey>>,
     signers: Vec<Bytes>,
     has_effect: bool,
 }
 
 impl ProposedConfig {
-    pub(super) fn new(
-        current: &Bundle,
-        root: Group,
-        changed: Vec<ElementKey>,
-        update: Update,
-        envelope: &Envelope,
-    ) -> Self {
+    pub(super) fn new(current: &Bundle, root: Group, update: Update, envelope: &Envelope) -> Self {
         let has_effect = current.tree().root.as_ref() != Some(&root);
         // The sequence wraps around as in Go, which never happens in practice.
-        let config = ConfigTree { sequence: current.sequence().wrapping_add(1), root: Some(root) };
+        let config = Arc::new(ConfigTree { sequence: current.sequence().wrapping_add(1), root: Some(root) });
         let last_update =
             common::Envelope { payload: envelope.payload().clone(), signature: envelope.signature().clone() };
         let signers = update.signatures().map(|all| all.creators().cloned().collect()).unwrap_or_default();
-        Self { config, last_update, changed, write_set: update.write_set, signers, has_effect }
+        Self { config, last_update, update: Arc::new(update), changed: OnceLock::new(), signers, has_effect }
     }
 
     /// The configuration, its sequence one higher.
@@ -48,7 +46,16 @@ impl ProposedConfig {
     /// The content of the CONFIG payload.
     #[must_use]
     pub fn to_content(&self) -> ConfigContent {
-        ConfigContent { config: Some(self.config.clone()), last_update: Some(self.last_update.clone()) }
+        ConfigContent { config: Some(self.config().clone()), last_update: Some(self.last_update.clone()) }
+    }
+
+    /// That content, encoded.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        content::encode(Some(&self.config), Some(&self.last_update))
+    }
+
+    pub(crate) fn shared_config(&self) -> Arc<ConfigTree> {
+        Arc::clone(&self.config)
     }
 
     /// The serialised identities of the signers.
@@ -70,7 +77,7 @@ impl ProposedConfig {
     /// The elements that the update writes, by path.
     #[must_use]
     pub fn changed(&self) -> &[ElementKey] {
-        &self.changed
+        self.changed.get_or_init(|| algorithm::changed(&self.update).collect())
     }
 
     /// False if nothing but the sequence changes: all changed elements are new ones that no group lists. Any writer of
@@ -81,6 +88,6 @@ impl ProposedConfig {
     }
 
     pub(crate) fn write_set(&self) -> Option<&Group> {
-        self.write_set.as_ref()
+        self.update.write_set.as_ref()
     }
 }

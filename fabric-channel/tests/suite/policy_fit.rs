@@ -6,7 +6,7 @@ use fabric_proto::common::signature_policy::{NOutOf, Type};
 use fabric_proto::common::{ImplicitMetaPolicy, Policy, SignaturePolicy, SignaturePolicyEnvelope};
 use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
-use fabric_proto::msp::{MspPrincipal, MspRole};
+use fabric_proto::msp::{FabricMspConfig, MspConfig, MspPrincipal, MspRole};
 use prost::Message as _;
 
 use crate::made_channel::{Member, Organization, channel};
@@ -117,6 +117,25 @@ fn a_leaf_goes_to_whoever_could_meet_it_in_any_order() {
 }
 
 #[test]
+fn a_consenter_may_be_of_any_organization_that_shares_its_tls_authority() {
+    let raft = config("raft/genesis");
+    let mut shared = raft.bundle().config().clone();
+    let organizations = &mut shared.channel_group.as_mut().unwrap().groups.get_mut("Orderer").unwrap().groups;
+    let mut second = organizations.values().next().unwrap().clone();
+    let value = &mut second.values.get_mut("MSP").unwrap().value;
+    let mut msp = MspConfig::decode(value.clone()).unwrap();
+    let definition = FabricMspConfig { name: "SecondMSP".to_owned(), ..FabricMspConfig::decode(msp.config).unwrap() };
+    msp.config = definition.encode_to_vec().into();
+    *value = msp.encode_to_vec().into();
+    organizations.insert("Second".to_owned(), second);
+    let shared = ChannelConfig::from_config(raft.channel_id().as_str(), &shared).unwrap();
+    let demanding =
+        |n, rules| with_policy(&shared, &signature(n_out_of(n, rules), vec![orderer(), orderer_of("SecondMSP")]));
+    assert_eq!(fit(&demanding(1, vec![signed_by(1)]), heads(2)).lighter, Some(vec![1]));
+    assert_eq!(fit(&demanding(2, vec![signed_by(0), signed_by(1)]), heads(2)), PERFECT);
+}
+
+#[test]
 fn too_many_to_tell_is_said() {
     assert_eq!(policy_fit(&made(16).config, heads(11)), Ok(PERFECT));
     let seventeen = made(17).config;
@@ -149,7 +168,11 @@ fn n_out_of(n: i32, rules: Vec<SignaturePolicy>) -> SignaturePolicy {
 }
 
 fn orderer() -> MspPrincipal {
-    let role = MspRole { msp_identifier: "OrdererMSP".to_owned(), role: MspRoleType::Orderer.into() };
+    orderer_of("OrdererMSP")
+}
+
+fn orderer_of(msp_id: &str) -> MspPrincipal {
+    let role = MspRole { msp_identifier: msp_id.to_owned(), role: MspRoleType::Orderer.into() };
     MspPrincipal { principal_classification: Classification::Role.into(), principal: role.encode_to_vec().into() }
 }
 

@@ -102,12 +102,13 @@ fn wrap_update_with(
         return Err(Refusal::new(Status::BadRequest, info));
     }
     bounds::check_update(config.bundle(), update.data()).map_err(|excess| too_costly(INITIAL_CHECKS, excess))?;
-    let change = ConfigChange::evaluate(config.bundle(), update, ExpiryCheck::At { now_unix_s: now })
+    let change = ConfigChange::evaluate_effective(config.bundle(), update, ExpiryCheck::At { now_unix_s: now })
         .map_err(|error| reject_change(config, &error))?;
     let applying = |why: String| {
         let info = format!("error applying config update to existing channel '{}': {why}", config.channel_id());
         Refusal::new(Status::BadRequest, info)
     };
+    let change = change.map_err(|error| applying(error.to_string()))?;
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
     level.admit_marks(config, &next).map_err(Refusal::unavailable)?;

@@ -232,7 +232,7 @@ fn read(ledger: &Ledger, number: u64) -> Option<Block> {
 
 fn config_content(block: &Block) -> Option<ConfigContent> {
     let envelope = Envelope::decode(block.entries().first()?.clone()).ok()?;
-    ConfigContent::decode(envelope.data()).ok()
+    ConfigContent::outline(envelope.data()).ok()
 }
 
 const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(50);

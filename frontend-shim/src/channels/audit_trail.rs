@@ -116,7 +116,7 @@ fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
     let changes = difference(before.bundle(), ChannelConfig::from_block(&block).ok()?.bundle());
     entry.changes = Some(Text::prose(&changes));
     let wrapped = Envelope::decode(block.entries().first()?.clone()).ok()?;
-    let update = ConfigContent::decode(wrapped.data()).ok()?.last_update?;
+    let update = ConfigContent::outline(wrapped.data()).ok()?.last_update?;
     let update = Envelope::decode(canonical::encode(&update.payload, &update.signature)).ok()?;
     entry.update = Some(Update::examine(Some(&before), &update, Scrutiny::Full));
     Some(())

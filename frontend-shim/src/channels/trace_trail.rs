@@ -52,7 +52,7 @@ fn marks(channel: &Channel, number: u64) -> Option<Vec<Bytes>> {
         return Some(entries);
     }
     let wrapped = Envelope::decode(entries.first()?.clone()).ok()?;
-    Some(vec![ConfigContent::decode(wrapped.data()).ok()?.last_update?.signature])
+    Some(vec![ConfigContent::outline(wrapped.data()).ok()?.last_update?.signature])
 }
 
 /// A node that catches up does not read all blocks again for the sake of traces.

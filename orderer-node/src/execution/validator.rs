@@ -81,13 +81,25 @@ impl BodyValidator {
         self.validate_with(body, origin, Verification::Full)
     }
 
+    /// As [`Self::validate_body`], for a body that comes straight from another process's frontend.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_arriving(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+        self.within(self.verification, |rules| rules.validate_arriving(body, origin, self.verification))
+    }
+
     fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
+        self.within(verification, |rules| rules.validate(body, origin, self.members.as_deref(), verification))
+    }
+
+    fn within<T>(&self, verification: Verification, validate: impl FnOnce(&Rules) -> T) -> T {
         let rules = Arc::clone(&self.rules.borrow());
         let stage = match verification {
             Verification::Full => Stage::VerifyClient,
             Verification::Frontends => Stage::Decode,
         };
-        let verdict = stage.within(|| rules.validate(body, origin, self.members.as_deref(), verification));
+        let verdict = stage.within(|| validate(&rules));
         report_disagreement();
         verdict
     }

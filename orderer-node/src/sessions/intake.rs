@@ -107,7 +107,7 @@ fn check(
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
     }
-    if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_body(body, id.client) }?;
+    if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_arriving(body, id.client) }?;
     Ok(request)
 }
 

@@ -3,6 +3,8 @@
 //! A field of a known number with another wire type counts as unknown. A message that occurs twice is merged: its
 //! numbers and strings are overwritten, its maps are united, and of two map entries with one key the later one wins.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use fabric_proto::wire::{self, Field, Malformed};
 
@@ -31,11 +33,17 @@ impl From<Malformed> for TreeError {
 pub(crate) struct Decoder<'a> {
     source: &'a Bytes,
     elements_left: usize,
+    keeps_members: bool,
 }
 
 impl<'a> Decoder<'a> {
     pub(crate) fn new(source: &'a Bytes) -> Self {
-        Self { source, elements_left: CONFIG_ELEMENTS_MAX }
+        Self { source, elements_left: CONFIG_ELEMENTS_MAX, keeps_members: true }
+    }
+
+    /// One with the same verdicts that leaves every group empty. A group of one member takes some hundred times its bytes.
+    pub(crate) fn without_members(source: &'a Bytes) -> Self {
+        Self { keeps_members: false, ..Self::new(source) }
     }
 
     /// Merges the content of a `Config` message, which has to lie in the buffer.
@@ -68,19 +76,19 @@ impl<'a> Decoder<'a> {
                     let (name, mut parts) = self.read_entry(entry)?;
                     let mut child = Group::default();
                     parts.try_for_each(|part| self.merge_group(&mut child, part, depth + 1))?;
-                    group.groups.insert(name, child);
+                    self.keep(&mut group.groups, name, child);
                 }
                 (3, _, Some(entry)) => {
                     let (name, mut parts) = self.read_entry(entry)?;
                     let mut value = Value::default();
                     parts.try_for_each(|part| self.merge_value(&mut value, part))?;
-                    group.values.insert(name, value);
+                    self.keep(&mut group.values, name, value);
                 }
                 (4, _, Some(entry)) => {
                     let (name, mut parts) = self.read_entry(entry)?;
                     let mut policy = PolicyEntry::default();
                     parts.try_for_each(|part| self.merge_policy(&mut policy, part))?;
-                    group.policies.insert(name, policy);
+                    self.keep(&mut group.policies, name, policy);
                 }
                 (5, _, Some(text)) => group.mod_policy = read_text(text)?,
                 _ => group.unknown.push(&field),
@@ -141,6 +149,12 @@ impl<'a> Decoder<'a> {
         Ok((key, contents(entry, 2)))
     }
 
+    fn keep<M>(&self, members: &mut BTreeMap<String, M>, name: String, member: M) {
+        if self.keeps_members {
+            members.insert(name, member);
+        }
+    }
+
     fn share(&self, bytes: &[u8]) -> Bytes {
         self.source.slice_ref(bytes)
     }
@@ -149,6 +163,17 @@ impl<'a> Decoder<'a> {
 /// The content of each field with this number, up to the first malformed field.
 pub(crate) fn contents(message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
     wire::fields(message).flatten().filter(move |field| field.number == number).filter_map(|field| field.content())
+}
+
+/// A field of bytes: of several, the last counts.
+pub(crate) fn last_content(message: &[u8], number: u64) -> &[u8] {
+    contents(message, number).last().unwrap_or_default()
+}
+
+/// A field of type `int32`, which is the lower half of its varint: of several, the last counts.
+pub(crate) fn last_int32(message: &[u8], number: u64) -> Option<i32> {
+    let fields = wire::fields(message).flatten().filter(|field| field.number == number);
+    fields.filter_map(|field| field.varint()).last().map(|varint| varint as i32)
 }
 
 pub(crate) fn read_text(content: &[u8]) -> Result<String, TreeError> {

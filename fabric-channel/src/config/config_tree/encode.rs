@@ -1,19 +1,23 @@
 //! Writing a tree: fields by number, maps sorted by key, unknown fields last.
+//!
+//! Lengths are counted first, so that the bytes stand in memory once and not once for each level of groups.
 
-use fabric_proto::wire::{push_bytes, push_content, push_number};
+use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, UnknownFields, Value};
+use super::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 
 impl ConfigTree {
     /// The marshalled `Config`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        push_number(&mut out, 1, self.sequence);
+        Encoder::run(&|out| self.write(out))
+    }
+
+    pub(crate) fn write(&self, out: &mut Encoder) {
+        out.number(1, self.sequence);
         if let Some(root) = &self.root {
-            push_content(&mut out, 2, &root.encode());
+            out.message(2, &|out| root.write(out));
         }
-        out
     }
 }
 
@@ -21,68 +25,121 @@ impl Group {
     /// The marshalled `ConfigGroup`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        push_number(&mut out, 1, self.version);
-        for (name, group) in &self.groups {
-            push_entry(&mut out, 2, name, &group.encode());
-        }
-        for (name, value) in &self.values {
-            push_entry(&mut out, 3, name, &value.encode());
-        }
-        for (name, policy) in &self.policies {
-            push_entry(&mut out, 4, name, &policy.encode());
-        }
-        push_bytes(&mut out, 5, self.mod_policy.as_bytes());
-        push_unknown(&mut out, &self.unknown);
-        out
+        Encoder::run(&|out| self.write(out))
+    }
+
+    fn write(&self, out: &mut Encoder) {
+        out.number(1, self.version);
+        self.groups.iter().for_each(|(name, group)| out.entry(2, name, &|out| group.write(out)));
+        self.values.iter().for_each(|(name, value)| out.entry(3, name, &|out| value.write(out)));
+        self.policies.iter().for_each(|(name, policy)| out.entry(4, name, &|out| policy.write(out)));
+        out.bytes(5, self.mod_policy.as_bytes());
+        out.raw(self.unknown.as_bytes());
     }
 }
 
 impl Value {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        push_number(&mut out, 1, self.version);
-        push_bytes(&mut out, 2, &self.value);
-        push_bytes(&mut out, 3, self.mod_policy.as_bytes());
-        push_unknown(&mut out, &self.unknown);
-        out
+    fn write(&self, out: &mut Encoder) {
+        out.number(1, self.version);
+        out.bytes(2, &self.value);
+        out.bytes(3, self.mod_policy.as_bytes());
+        out.raw(self.unknown.as_bytes());
     }
 }
 
 impl PolicyEntry {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        push_number(&mut out, 1, self.version);
+    fn write(&self, out: &mut Encoder) {
+        out.number(1, self.version);
         if let Some(policy) = &self.policy {
-            push_content(&mut out, 2, &policy.encode());
+            out.message(2, &|out| policy.write(out));
         }
-        push_bytes(&mut out, 3, self.mod_policy.as_bytes());
-        push_unknown(&mut out, &self.unknown);
-        out
+        out.bytes(3, self.mod_policy.as_bytes());
+        out.raw(self.unknown.as_bytes());
     }
 }
 
 impl PolicyBody {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+    fn write(&self, out: &mut Encoder) {
         // A negative number of 32 bits is written with its sign extended.
-        push_number(&mut out, 1, i64::from(self.kind) as u64);
-        push_bytes(&mut out, 2, &self.value);
-        push_unknown(&mut out, &self.unknown);
-        out
+        out.number(1, i64::from(self.kind) as u64);
+        out.bytes(2, &self.value);
+        out.raw(self.unknown.as_bytes());
     }
 }
 
-fn push_entry(out: &mut Vec<u8>, number: u64, name: &str, message: &[u8]) {
-    let mut entry = Vec::with_capacity(message.len() + name.len() + ENTRY_FRAME_BYTES_MAX);
-    push_content(&mut entry, 1, name.as_bytes());
-    push_content(&mut entry, 2, message);
-    push_content(out, number, &entry);
+/// Takes the fields of a message, to count their bytes or to write them.
+pub(crate) enum Encoder {
+    Counting(usize),
+    Writing(Vec<u8>),
 }
 
-fn push_unknown(out: &mut Vec<u8>, unknown: &UnknownFields) {
-    out.extend_from_slice(unknown.as_bytes());
+type Fields<'a> = &'a dyn Fn(&mut Encoder);
+
+impl Encoder {
+    pub(crate) fn run(fields: Fields<'_>) -> Vec<u8> {
+        let mut out = Self::Writing(Vec::with_capacity(Self::length_of(fields)));
+        fields(&mut out);
+        match out {
+            Self::Writing(bytes) => bytes,
+            Self::Counting(_) => unreachable!("an encoder keeps its kind"),
+        }
+    }
+
+    fn length_of(fields: Fields<'_>) -> usize {
+        let mut out = Self::Counting(0);
+        fields(&mut out);
+        match out {
+            Self::Counting(length) => length,
+            Self::Writing(bytes) => bytes.len(),
+        }
+    }
+
+    /// A message, empty or not.
+    pub(crate) fn message(&mut self, number: u64, fields: Fields<'_>) {
+        let length = Self::length_of(fields);
+        self.varint(number << 3 | LENGTH_DELIMITED);
+        self.varint(length as u64);
+        match self {
+            Self::Counting(counted) => *counted += length,
+            Self::Writing(_) => fields(self),
+        }
+    }
+
+    /// Bytes or a string, unless empty: proto3 does not write empty ones.
+    fn bytes(&mut self, number: u64, content: &[u8]) {
+        if !content.is_empty() {
+            self.message(number, &|out| out.raw(content));
+        }
+    }
+
+    fn entry(&mut self, number: u64, name: &str, fields: Fields<'_>) {
+        self.message(number, &|out| {
+            out.message(1, &|out| out.raw(name.as_bytes()));
+            out.message(2, fields);
+        });
+    }
+
+    /// A number, unless it is zero.
+    fn number(&mut self, number: u64, value: u64) {
+        if value != 0 {
+            self.varint(number << 3);
+            self.varint(value);
+        }
+    }
+
+    fn varint(&mut self, value: u64) {
+        match self {
+            Self::Counting(counted) => *counted += encoded_len_varint(value),
+            Self::Writing(bytes) => encode_varint(value, bytes),
+        }
+    }
+
+    pub(crate) fn raw(&mut self, content: &[u8]) {
+        match self {
+            Self::Counting(counted) => *counted += content.len(),
+            Self::Writing(bytes) => bytes.extend_from_slice(content),
+        }
+    }
 }
 
-/// Two tags of one octet and two lengths.
-const ENTRY_FRAME_BYTES_MAX: usize = 2 * (1 + 10);
+const LENGTH_DELIMITED: u64 = 2;

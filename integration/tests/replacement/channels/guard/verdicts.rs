@@ -88,6 +88,26 @@ fn the_advice_names_the_organisations_of_the_signers_where_they_share_a_tls_auth
 }
 
 #[test]
+fn tentative_blocks_are_judged_by_the_real_signers_where_they_share_a_tls_authority() {
+    let mut model = Model::new(Kind::Raft);
+    model.config = model.edited(|tree| add_organization(tree, SECOND, &model.authorities[3].pem));
+    (2..4).for_each(|at| model.nodes[at].signs_as = model.authorities[3].enrol("orderer"));
+    let judge = |n, entries: &[_]| {
+        let next = model.edited(|tree| {
+            let mark =
+                "MOD_SMART_SETTINGS_FAULTS_BYZANTINE_DELTA_0_HEAVY_NONE_LEADERS_NONE_WINDOW_1_TENTATIVE_ON_CHECKPOINT_150";
+            set_group_mark(tree, mark, Some(mark)).unwrap();
+            set_policy(group(tree, &["Orderer"]), "BlockValidation", out_of(n, entries));
+        });
+        model.judge(&next, &model.all_signers())
+    };
+    let (first, second) = ((ORDERER_MSP_ID, Orderer), (SECOND, Orderer));
+    let why = stops(judge(2, &[second, second]));
+    assert!(why.contains("tentative blocks would be unsafe: the signatures of consenters 3 and 4"), "{why}");
+    assert_eq!(judge(3, &[first, first, second, second]), Ok(Vec::new()));
+}
+
+#[test]
 fn consenters_that_share_an_identity_count_once() {
     let mut model = Model::new(Kind::Raft);
     (1..3).for_each(|at| model.nodes[at].signs_as = model.nodes[0].signs_as.clone());

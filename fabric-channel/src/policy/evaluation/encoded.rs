@@ -1,0 +1,117 @@
+//! Compiles a signature policy from its bytes, with the verdict of the generated decoder.
+//!
+//! That decoder makes 40 bytes of a principal of two, in a list that grows by doubling. Here every list is counted first,
+//! and a principal that no leaf points at is never compiled.
+
+use fabric_proto::common::SignaturePolicyEnvelope;
+use fabric_proto::msp::MspPrincipal;
+use fabric_proto::{go, wire};
+use prost::{Message, Name};
+
+use super::{PolicyError, Rule, SignaturePolicy};
+use crate::config::config_tree::{contents, last_int32};
+use crate::limits::POLICY_DEPTH_MAX;
+use crate::msp::manager::Msps;
+use crate::policy::principal::{Principal, Written};
+
+/// Checks that the bytes parse as a `SignaturePolicyEnvelope`.
+pub(super) fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
+    go::decode::<EnvelopeForm>(bytes).map(drop).map_err(|_| PolicyError::Malformed)
+}
+
+impl SignaturePolicy {
+    /// Of bytes that parse.
+    pub(super) fn read(envelope: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
+        if let Some(version) = last_int32(envelope, 1).filter(|version| *version != 0) {
+            return Err(PolicyError::Version(version));
+        }
+        let mut leaves = Leaves { slots: vec![None; contents(envelope, 3).count()], used: 0 };
+        // A message that occurs twice is merged, which is to read one after the other.
+        let mut rule = Vec::new();
+        contents(envelope, 2).for_each(|part| rule.extend_from_slice(part));
+        let rule = leaves.read_rule(&rule, 0)?;
+        let used = leaves.used as usize;
+        let (mut principals, mut holders_max) = (vec![Principal::Never; used], vec![0; used]);
+        for (encoded, slot) in contents(envelope, 3).zip(leaves.slots) {
+            let Some(slot) = slot.map(|slot| slot as usize) else { continue };
+            let written = Written::read(encoded);
+            principals[slot] = Principal::of(written, msps);
+            holders_max[slot] = principals[slot].holders_max(written, msps);
+        }
+        Ok(Self { rule, principals, holders_max })
+    }
+}
+
+/// Numbers the principals in the order in which leaves first point at them.
+struct Leaves {
+    /// By the index as written.
+    slots: Vec<Option<u32>>,
+    used: u32,
+}
+
+impl Leaves {
+    fn read_rule(&mut self, rule: &[u8], depth: usize) -> Result<Rule, PolicyError> {
+        if depth >= POLICY_DEPTH_MAX {
+            return Err(PolicyError::TooDeep);
+        }
+        // A leaf replaces all that came before it. The thresholds after it replace the leaf, and are merged.
+        let (mut rest, mut read) = (rule, 0);
+        for field in wire::fields(rule).flatten() {
+            read += field.raw().len();
+            if field.number == 1 && field.varint().is_some() {
+                rest = &rule[read..];
+            }
+        }
+        if contents(rest, 2).next().is_none() {
+            return self.read_leaf(last_int32(rule, 1).ok_or(PolicyError::EmptyRule)?);
+        }
+        let parts = || contents(rest, 2).flat_map(|threshold| contents(threshold, 2));
+        let mut rules = Vec::with_capacity(parts().count());
+        for part in parts() {
+            rules.push(self.read_rule(part, depth + 1)?);
+        }
+        let n = contents(rest, 2).filter_map(|threshold| last_int32(threshold, 1)).last().unwrap_or_default();
+        Ok(Rule::NOutOf { n, rules })
+    }
+
+    fn read_leaf(&mut self, index: i32) -> Result<Rule, PolicyError> {
+        let count = self.slots.len();
+        let slot = usize::try_from(index).ok().and_then(|at| self.slots.get_mut(at));
+        let slot = *slot.ok_or(PolicyError::PrincipalIndex { index, count })?.get_or_insert(self.used);
+        self.used = self.used.max(slot + 1);
+        Ok(Rule::SignedBy(slot as usize))
+    }
+}
+
+/// A `SignaturePolicyEnvelope` with a single message for each list. It parses exactly if that does, and the entries of a
+/// list are merged into one.
+#[derive(Clone, PartialEq, Message)]
+struct EnvelopeForm {
+    #[prost(int32, tag = "1")]
+    version: i32,
+    #[prost(message, optional, tag = "2")]
+    rule: Option<RuleForm>,
+    #[prost(message, optional, tag = "3")]
+    principal: Option<MspPrincipal>,
+}
+
+impl Name for EnvelopeForm {
+    const NAME: &str = SignaturePolicyEnvelope::NAME;
+    const PACKAGE: &str = SignaturePolicyEnvelope::PACKAGE;
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RuleForm {
+    #[prost(int32, tag = "1")]
+    signed_by: i32,
+    #[prost(message, optional, boxed, tag = "2")]
+    threshold: Option<Box<ThresholdForm>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ThresholdForm {
+    #[prost(int32, tag = "1")]
+    n: i32,
+    #[prost(message, optional, tag = "2")]
+    rule: Option<RuleForm>,
+}
