@@ -50,6 +50,9 @@ enum Command {
         /// The same seed gives the same inputs.
         #[arg(long, default_value_t = 1)]
         seed: u64,
+        /// Only the doors whose names begin so.
+        #[arg(long, default_value = "door")]
+        door: String,
     },
     /// Runs one input.
     Replay {
@@ -69,7 +72,7 @@ fn main() -> anyhow::Result<()> {
                 println!("{:20} {} seeds", target.name, corpus::write_seeds(target)?);
             }
         }
-        Some(Command::Products { runs, seed }) => multiply(*runs, *seed)?,
+        Some(Command::Products { runs, seed, door }) => multiply(door, *runs, *seed)?,
         Some(Command::Replay { target, file }) => {
             let input = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
             match runner::measure(find(target)?, &input) {
@@ -111,14 +114,18 @@ fn search(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn multiply(runs: usize, seed: u64) -> anyhow::Result<()> {
+fn multiply(name: &str, runs: usize, seed: u64) -> anyhow::Result<()> {
     let mut failed = 0;
-    for door in products::DOORS {
-        let known = (door.seeds)();
+    for door in products::DOORS.iter().filter(|door| door.name.starts_with(name)) {
+        let (known, runs) = ((door.seeds)(), if door.test_runs == 0 { 0 } else { runs });
         for input in known.iter().cloned().chain(products::inflated(&known, seed, runs)) {
             print!("{} {} of {} KiB: ", door.name, input.name, input.bytes.len() >> 10);
+            let before = fabric_channel::hashed_bytes();
             match runner::measure(door, &input.bytes) {
-                Ok((outcome, peak)) => println!("{} KiB, {outcome}", peak >> 10),
+                Ok((outcome, peak)) => {
+                    let hashed = fabric_channel::hashed_bytes() - before;
+                    println!("{} KiB, {} KiB hashed, {outcome}", peak >> 10, hashed >> 10);
+                }
                 Err(failure) => {
                     println!("FAILED {}", runner::report(door, &input.bytes, &failure)?);
                     failed += 1;

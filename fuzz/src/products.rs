@@ -6,7 +6,11 @@
 //! inflated at random places.
 
 mod certificates;
+mod codecs;
 mod configurations;
+mod large_channel;
+mod ordered;
+mod texts;
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -14,7 +18,7 @@ use block_store::body::read_body;
 use block_store::fetch::{GivenBlock, Told};
 use blockcutter::config_block::ConfigBlock;
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, bounds};
+use fabric_channel::{BlockVerifier, ChannelConfig, bounds, policy_fit};
 use fabric_proto::Envelope;
 use fabric_proto::common::{BlockMetadata, HeaderType, Metadata};
 use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
@@ -30,8 +34,23 @@ use replica_host::net::framing::Frame;
 use crate::fixtures::{CHAIN, CONFIG, block};
 use crate::outcome::Outcome;
 use crate::target::{Heap, Seed, Target};
+use crate::targets::TARGETS;
 use crate::targets::update::{ADMINISTRATORS, NOW_UNIX_S};
 use crate::wire::{self, field};
+
+/// A target of the corpus as a door, with long lists and lying counts in its seeds.
+macro_rules! codec {
+    ($name:literal) => {
+        Target {
+            name: concat!("door_", $name),
+            about: "one of our own formats",
+            run: |input| (of_corpus($name).run)(input),
+            seeds: || codecs::stuffed(of_corpus($name).run, (of_corpus($name).seeds)()),
+            heap: Heap::PROMISED,
+            test_runs: 0,
+        }
+    };
+}
 
 /// Every door. `seeds` gives its ordinary inputs and its known products, `test_runs` the number of inflated ones.
 pub const DOORS: &[Target] = &[
@@ -86,7 +105,88 @@ pub const DOORS: &[Target] = &[
         heap: Heap::PROMISED,
         test_runs: 8,
     },
+    Target {
+        name: "door_ordered_update",
+        about: "an update in a command at level 1, on a channel whose policies let everything pass",
+        run: ordered::update,
+        seeds: || ordered::bounded(configurations::updates()),
+        heap: Heap::PROMISED,
+        test_runs: 8,
+    },
+    Target {
+        name: "door_ordered_vote",
+        about: "a member's vote to open a channel at level 1",
+        run: ordered::vote,
+        seeds: || ordered::bounded(configurations::blocks()),
+        heap: Heap::PROMISED,
+        test_runs: 16,
+    },
+    Target {
+        heap: Heap::ORDERED,
+        ..known(
+            "door_ordered_excess",
+            "an update at level 1 with too many groups or signatures",
+            ordered::update,
+            || configurations::updates().into_iter().filter(ordered::is_excepted).collect(),
+        )
+    },
+    known("door_large_channel", "a refused update on a large channel", large_channel::update, large_channel::updates),
+    known(
+        "door_stale_envelopes",
+        "envelopes that a large channel refuses when they are executed",
+        large_channel::stale_envelopes,
+        large_channel::unsigned_envelopes,
+    ),
+    codec!("protocol_message"),
+    codec!("protocol_request"),
+    codec!("journal_record"),
+    Target {
+        // The target puts a frame around every two zeros, so that the journal would be ten times as long as the input.
+        seeds: || {
+            let Target { run, seeds, .. } = of_corpus("journal_payloads");
+            codecs::stuffed(*run, seeds()).into_iter().filter(|input| !input.name.contains("-empty-")).collect()
+        },
+        ..codec!("journal_payloads")
+    },
+    codec!("sessions"),
+    codec!("checkpoint_certificate"),
+    codec!("credential_file"),
+    codec!("command_body"),
+    codec!("ordering_snapshot"),
+    codec!("mesh_frame"),
+    codec!("session_frame"),
+    codec!("session_hint"),
+    codec!("block_reading_frame"),
+    known("door_library", "messages, commands and states of the library", codecs::library, || {
+        codecs::stuffed(codecs::library, codecs::library_seeds())
+    }),
+    known(
+        "door_fabric_block_file",
+        "a file of Fabric's orderer",
+        |it| (of_corpus("fabric_block_file").run)(it),
+        || {
+            // Its length, an empty header, a count of 2^20 + 1, and as many empty entries.
+            let front = [0x88, 0x80, 0x40, 0, 0, 0, 0x81, 0x80, 0x40];
+            vec![Seed::case("empty-entries", [&front[..], &vec![0; (1 << 20) + 2]].concat())]
+        },
+    ),
+    known("door_yaml", "a file of settings", texts::yaml, texts::yaml_texts),
+    Target {
+        // The library makes a map with room for eleven keys of each `.a`.
+        heap: Heap { base: 1 << 20, per_byte: 700 },
+        ..known("door_toml", "a file of settings", texts::toml, texts::toml_texts)
+    },
+    known("door_pem", "a file of certificates or keys", texts::pem, texts::pem_texts),
 ];
+
+/// A door without inflated inputs.
+const fn known(name: &'static str, about: &'static str, run: fn(&[u8]) -> Outcome, seeds: fn() -> Vec<Seed>) -> Target {
+    Target { name, about, run, seeds, heap: Heap::PROMISED, test_runs: 0 }
+}
+
+fn of_corpus(name: &str) -> &'static Target {
+    TARGETS.iter().find(|target| target.name == name).expect("a target")
+}
 
 /// So many inflated forms of the first of these inputs, which is an ordinary one. The same seed gives the same forms.
 pub fn inflated(inputs: &[Seed], seed: u64, runs: usize) -> impl Iterator<Item = Seed> {
@@ -100,11 +200,14 @@ pub fn inflated(inputs: &[Seed], seed: u64, runs: usize) -> impl Iterator<Item =
 fn update(input: &[u8]) -> Outcome {
     let envelope = configurations::envelope(HeaderType::ConfigUpdate, input);
     let envelope = Envelope::decode(envelope).expect("our own envelope");
-    let config = configurations::present();
+    admit(configurations::present(), &envelope).into()
+}
+
+fn admit(config: &ChannelConfig, envelope: &Envelope) -> Result<&'static str, String> {
     let moment = Moment::at(UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S.unsigned_abs()));
-    let wrapped = wrap_update(config, &envelope, &ADMINISTRATORS[2], moment);
-    drop(Update::examine(Some(config), &envelope, Scrutiny::Full));
-    wrapped.map(|_| "an update").map_err(|refusal| refusal.info).into()
+    let wrapped = wrap_update(config, envelope, &ADMINISTRATORS[2], moment);
+    drop(Update::examine(Some(config), envelope, Scrutiny::Full));
+    wrapped.map(|_| "an update").map_err(|refusal| refusal.info)
 }
 
 fn config_block(input: &[u8]) -> Outcome {
@@ -112,7 +215,8 @@ fn config_block(input: &[u8]) -> Outcome {
     if let Err(excess) = bounds::check_block(&input) {
         return Outcome::refused(excess);
     }
-    ConfigBlock::decode(input).map(|_| "a configuration").into()
+    let fit = |block: ConfigBlock| policy_fit(&block.config, |set| set.count_ones() > 2);
+    ConfigBlock::decode(input).map(fit).map(|_| "a configuration").into()
 }
 
 fn creator(input: &[u8]) -> Outcome {

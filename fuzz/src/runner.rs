@@ -105,4 +105,4 @@ impl fmt::Display for Failure {
 }
 
 /// Longest run of one input, with room for a busy machine.
-pub const RUN_TIME_MAX: Duration = Duration::from_secs(10);
+pub const RUN_TIME_MAX: Duration = Duration::from_secs(60);

@@ -58,6 +58,8 @@ impl Heap {
     pub const LARGE: Self = Self { base: 6 << 20, per_byte: 96 };
     /// What a node promises for every input.
     pub const PROMISED: Self = Self { base: 16 << 20, per_byte: 20 };
+    /// What it promises for a command with more groups than the limits allow, at a level that has to read it.
+    pub(crate) const ORDERED: Self = Self { base: 56 << 20, per_byte: 20 };
 
     /// The bound for an input of this length.
     #[must_use]

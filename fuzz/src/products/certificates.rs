@@ -45,9 +45,18 @@ pub fn creators() -> Vec<Seed> {
 
 /// The root certificate, with so many bytes in an extension that nobody reads.
 pub fn authority(padding: usize) -> Vec<u8> {
+    authority_with(extension(99, &vec![0; padding]))
+}
+
+/// The root certificate, with so many empty DNS names.
+pub fn authority_with_names(count: usize) -> Vec<u8> {
+    authority_with(extension(17, &sequence(&[&[0x82, 0].repeat(count)])))
+}
+
+fn authority_with(last_extension: Vec<u8>) -> Vec<u8> {
     let is_authority = extension(19, &sequence(&[&der::write(BOOLEAN, &[0xff])]));
     let key_id = extension(14, &der::write(OCTET_STRING, b"id"));
-    member(&name(AUTHORITY), &[is_authority, key_id, extension(99, &vec![0; padding])].concat())
+    member(&name(AUTHORITY), &[is_authority, key_id, last_extension].concat())
 }
 
 /// An ordinary certificate of the authority.

@@ -136,7 +136,10 @@ fn certificate(input: &[u8]) -> Outcome {
 }
 
 fn policy(input: &[u8]) -> Outcome {
-    match SignaturePolicy::from_bytes(input, REAL.msps()) {
+    let compiled = SignaturePolicy::from_bytes(input, REAL.msps());
+    let decoded = fabric_proto::go::decode(input).map_err(|_| fabric_channel::PolicyError::Malformed);
+    assert_eq!(compiled, decoded.and_then(|it| SignaturePolicy::compile(&it, REAL.msps())), "the decoder differs");
+    match compiled {
         Ok(policy) => {
             let by_nobody = policy.is_satisfied_by(&[]);
             let signer = REAL.msps().deserialise(&creator()).expect("a real identity");

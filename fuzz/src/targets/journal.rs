@@ -9,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use mod_smart::{InstanceId, Record};
 use replica_host::disk::{Disk as _, MemDisk};
-use replica_host::journal::limits::RECORD_BYTES_MAX;
 use replica_host::journal::{Format, Journal, JournalError, JournalOptions, Replay, set_aside};
 
 use super::protocol::records;
@@ -44,8 +43,7 @@ pub const PAYLOADS: Target = Target {
             Seed::new("packed", sealed::join(&parts_of(&packed::payloads()))),
         ]
     },
-    // A decision names its bodies by place and length, and a body of that length is made room for before it is read.
-    heap: Heap { base: (6 << 20) + RECORD_BYTES_MAX, per_byte: 96 },
+    heap: Heap { base: 8 << 20, per_byte: 96 },
     test_runs: 10_000,
 };
 
